@@ -226,7 +226,7 @@ class Bed:
     def until(self, condition: Callable[[ClusterLine], object], what: str) -> ClusterLine:
         """Step until the diagnosis meets a condition, and return it."""
         try:
-            wait_until(lambda: condition(self.step()), what, every_s=0.2)
+            wait_until(lambda: condition(self.step()), what, every_s=0.4)
         except BaseException:
             print(*dict.fromkeys(f"{line.state}: {line.sentence}" for line in self.seen), sep="\n")
             raise

@@ -18,6 +18,7 @@ from apps.cluster.agent.server.etcd_admin import EtcdAdmin
 from apps.cluster.agent.server.spec import parse_server_spec
 from apps.cluster.models import Cluster, DeploymentClient
 from apps.cluster.services.readings import clusters_read
+from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.linux.commands import find_program
 from tests.support.consensus import API, NAMES, deployed, map_call
 from tests.support.devices import desired_spec
@@ -169,7 +170,8 @@ def test_etcd_grows_and_drops_a_leader_without_an_agent(tmp_path):
 
 
 def test_the_life_of_a_raft_cluster(tmp_path):
-    with deployed("raft", tmp_path) as service:
+    (archive := tmp_path / "agent.zip").write_bytes(agent_archive())
+    with deployed("raft", tmp_path, code=archive) as service:
         file = service.connection()
         map_call(file, "write", "a", "kept")
         wait_monitored(service, NAMES)

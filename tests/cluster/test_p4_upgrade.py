@@ -6,6 +6,7 @@ import pytest
 
 from nfvportal.inventory.models import Interface, Link
 from tests.compatibility.history import has_release, release_extract
+from tests.support.archive import unpacked_archive
 from tests.support.consensus import NAMES, deployed, device_make, map_call
 
 RELEASE = "645a898"
@@ -28,7 +29,7 @@ def test_members_of_an_older_agent_restart_to_use_a_switch_and_keep_their_data(t
         map_call(file, "write", "a", "kept")
         old_pids = set(map(service.pid, NAMES))
 
-        service.code = tmp_path / "agent.zip"
+        service.code = unpacked_archive()
         for name in NAMES:
             service.stop_agent(name, signal.SIGTERM)
             service.start_agent(name)

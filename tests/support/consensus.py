@@ -19,10 +19,10 @@ from apps.cluster.services.deployments import deployment_create
 from apps.cluster.services.readings import reports_take
 from apps.cluster.services.server_reports import server_reports_store
 from nfvportal.agent.files import replace_json
-from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import Device, Interface, Site
 from nfvportal.supervise.tether import tether
+from tests.support.archive import unpacked_archive
 from tests.support.people import token_client
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -62,11 +62,10 @@ class Service:
     """A deployed cluster with its agents."""
 
     def __init__(self, root, code=None):
-        self.root, self.url, self.code = root, "", code or root / "agent.zip"
+        self.root, self.url, self.code = root, "", code or unpacked_archive()
         self.addresses, self.agents, self._offsets, self._sent = {}, {}, {}, {}
         self.network = f"127.{secrets.randbelow(200) + 20}.{secrets.randbelow(256)}"
         self.api = token_client("admin", can_write=True, name=f"admin-{self.network}")
-        (root / "agent.zip").write_bytes(agent_archive())
 
     def post(self, url, body=None):
         response = self.api.post(url, body, content_type="application/json")
@@ -84,7 +83,7 @@ class Service:
         self.start_agent(name)
 
     def start_agent(self, name):
-        """Start an agent from ``code``: by default, the archive that enrolment installs."""
+        """Start an agent from ``code``: by default, the files that enrolment installs."""
         journal = self.root / name / "journal.jsonl"
         journal.unlink(missing_ok=True)
         self._offsets[name] = 0
@@ -130,7 +129,7 @@ class Service:
                 print(what, [(one["name"], one["state"], one["detail"]) for one in status["members"]])
             return condition(status)
 
-        wait_until(is_met, what, every_s=0.4)
+        wait_until(is_met, what, every_s=0.7)
 
     def wait_ready(self):
         self.wait(lambda status: status["is_ready"], "the deployment is ready")

@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import subprocess
 import sys
 import tempfile
 import threading
@@ -25,6 +24,7 @@ from apps.chains.formats.device_spec import segment_spec
 from nfvportal.inputs.records import write_record
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
+from nfvportal.plane.jit.builds import wait_until_ready
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -290,7 +290,7 @@ def nf_pids(lab, server):
 
 def loops_ensure() -> None:
     """Compile the loops that carry chains, unless they are kept: forwarders wait for them."""
-    subprocess.run([sys.executable, "-m", "apps.chains.agent.fast.warming"], check=True)
+    wait_until_ready("apps.chains.agent.fast.warming")
 
 
 @contextlib.contextmanager

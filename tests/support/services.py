@@ -6,6 +6,7 @@ They live in a temporary directory and end with the test run, also when it is ki
 
 import atexit
 import contextlib
+import gc
 import os
 import shutil
 import signal
@@ -115,6 +116,7 @@ _servers: Servers | None = None
 def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
     """Start the servers before pytest-django sets Django up in its hook of the same name."""
     global _servers
+    gc.set_threshold(50_000, 5, 5)  # Django's queries make many short-lived objects
     if _servers is not None or "-h" in sys.argv or "--help" in sys.argv or "--version" in sys.argv:
         return
     if early_config.known_args_namespace.numprocesses and "PYTEST_XDIST_WORKER" not in os.environ:
