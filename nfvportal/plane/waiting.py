@@ -113,6 +113,7 @@ def wait(waiter: int) -> int:
         left_ns = max(0, load64(waiter + _UNTIL_NS) - now_ns(waiter + _CLOCK))
         ready = epoll_wait(load64(waiter), waiter + _READY, _READY_MAX, -(-left_ns // 1_000_000))
     if ready <= 0:
+        store64(waiter + _ROUNDS, 0)
         return 0
     began_ns = now_ns(waiter + _CLOCK)
     store64(waiter + _WAITED_NS, began_ns - before_ns)
