@@ -8,14 +8,17 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.linux.realtime import use_precedence
+from nfvportal.plane.waiting import running_count
 
 LEAST_PRECEDENCE = 19
+CROWDED_PAUSE_S = 0.02
 _spinners: list[subprocess.Popen[bytes]] = []
 
 
@@ -72,8 +75,13 @@ def _keep_awake(processor: int, parent: int) -> None:
     os.sched_setaffinity(0, {processor})
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     use_precedence(LEAST_PRECEDENCE)
+    # Even at the lowest priority, spinning takes a share from waiting threads. With that many, no processor halts.
+    crowded_count = 2 * (os.cpu_count() or 1)
     while os.getppid() == parent:
-        os.sched_yield()
+        if running_count() > crowded_count:
+            time.sleep(CROWDED_PAUSE_S)
+        else:
+            os.sched_yield()
 
 
 if __name__ == "__main__":
