@@ -133,8 +133,8 @@ def stale_save_loses_nothing(client, section, row, name, ours, theirs):
         assert "Someone else has changed" in conflicting.send(**{name: theirs}).errors
 
 
-def walk(client, section, key, name, ours, theirs):
-    before, newest = config_export(), ChangeSet.objects.first()
+def walk(client, before, section, key, name, ours, theirs):
+    newest = ChangeSet.objects.first()
     row = row_by_key(section, key.split()) if key else section.rows().order_by("pk").first()
     clear, secrets = stored_data(section, row), {}
     snapshot(section, row, secrets)
@@ -172,9 +172,10 @@ def walk(client, section, key, name, ours, theirs):
 def test_each_change_deletion_and_creation_is_reverted(db, tmp_path, subtests):
     client = session_client("admin", is_superuser=True)
     fill(tmp_path, user := User.objects.get())
+    before = config_export()
     for section in sections_for(user):
         with subtests.test(section.name), filled.discarded():
-            walk(client, section, *CASES[section.name])
+            walk(client, before, section, *CASES[section.name])
 
 
 @pytest.mark.parametrize("name", [name for name in registry().config_sections if name != "users"])
