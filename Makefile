@@ -20,11 +20,11 @@ test: ## the linters, the fast tests, and a smoke test of each app on the demo
 	$(SETUP) test
 	@exec sh tests/run.sh test
 
-test-integration: ## the slower tests: labs, real daemons, stored releases, packaging
+test-integration: ## the slower tests of devices: agents, labs, network namespaces
 	$(SETUP) test
 	@exec sh tests/run.sh integration
 
-test-scenarios: ## the scenarios on whole portals
+test-scenarios: ## the scenarios on whole portals, and the portal's slow tests
 	$(SETUP) test
 	@exec sh tests/run.sh scenarios
 

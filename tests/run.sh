@@ -117,7 +117,7 @@ scenarios)
     computing=$!
     run_untimed scenarios "$SCENARIOS and scenario"
     # The timed scenarios mostly wait, and last about twice as long as the others. These tests use the CPU meanwhile.
-    run_untimed services "$SCENARIOS and services" "$PARALLEL 4"
+    run_untimed services "$SCENARIOS and services" "$PARALLEL 3"
     collect background $computing
     collect scenarios-timed $timed
     show_slowest scenarios services

@@ -9,6 +9,7 @@ from apps.cluster.selectors import ClusterLine
 from nfvportal.events.models import Event
 from nfvportal.linux.commands import find_program
 from tests.cluster.etcd_bed import Bed, etcd_bed
+from tests.support.examples import repetitions
 from tests.support.people import session_client
 
 pytestmark = [pytest.mark.django_db, pytest.mark.lab, pytest.mark.slow]
@@ -103,8 +104,16 @@ def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
 
 
 @pytest.mark.scenario
-@pytest.mark.parametrize("kind", [RepairKind.RELAY, RepairKind.MOVE_LEADER])
-@pytest.mark.parametrize("match", ["tcp dport 2380", "ip length > 1200"])
+@pytest.mark.parametrize(
+    ("kind", "match"),
+    [
+        (RepairKind.RELAY, "ip length > 1200"),
+        (RepairKind.MOVE_LEADER, "tcp dport 2380"),
+        *repetitions(
+            [], long=[(RepairKind.RELAY, "tcp dport 2380"), (RepairKind.MOVE_LEADER, "ip length > 1200")]
+        ),
+    ],
+)
 def test_repairs_bypass_a_filter(kind: RepairKind, match: str) -> None:
     with etcd_bed(3) as bed:
         bed.register()

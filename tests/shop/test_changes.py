@@ -52,7 +52,6 @@ def wait_reaches_headquarters():
         lambda: seen_as(SHOP.guest, SHOP.headquarters_host, HOSTS["hq"]),
         "traffic passes",
         every_s=0.2,
-        within_s=120,
     )
 
 

@@ -73,7 +73,7 @@ def active():
 
 
 def wait_carried_by(name, *hosts):
-    wait_until(lambda: active() == [name], f"{name} is active", every_s=0.3, within_s=120)
+    wait_until(lambda: active() == [name], f"{name} is active", every_s=0.3)
     for host in hosts:
         wait_until(
             lambda host=host: seen_as(host, SHOP.internet, WEB), "a host reaches the Internet", every_s=0.1
@@ -197,9 +197,7 @@ def test_revoking_one_gateway_changes_the_sites_key_and_revoking_both_ends_its_t
 
     before = keys()
     revoke(FIRST)
-    wait_until(
-        lambda: len(keys() ^ before) == 2 and is_connected(), "a new key works", every_s=0.5, within_s=120
-    )
+    wait_until(lambda: len(keys() ^ before) == 2 and is_connected(), "a new key works", every_s=0.5)
     revoke(SECOND)
     # The hub shows as applied until the portal has computed its new state.
     wait_until(lambda: not is_connected(), "the tunnels end", every_s=0.5)

@@ -10,12 +10,14 @@ T = TypeVar("T")
 # For what surely comes: the limit only ends a test that hangs. On a busy machine what takes a second may take half a
 # minute.
 PATIENCE_S: Final = 120.0
+# One wait may cover many steps, such as a deployment to several devices beside other tests.
+WAIT_S: Final = 2 * PATIENCE_S
 EVERY_S: Final = 0.02
 PAUSE_MAX_S: Final = 0.3
 
 
 def wait_until(
-    condition: Callable[[], T], what: str, *, every_s: float = EVERY_S, within_s: float = PATIENCE_S
+    condition: Callable[[], T], what: str, *, every_s: float = EVERY_S, within_s: float = WAIT_S
 ) -> T:
     """Return the condition's first true value.
 
@@ -43,7 +45,7 @@ def wait_until(
         time.sleep(every_s if every_s < EVERY_S else max(every_s, slowed_s))
 
 
-async def eventually(condition: Callable[[], Any], within_s: float = PATIENCE_S) -> Any:
+async def eventually(condition: Callable[[], Any], within_s: float = WAIT_S) -> Any:
     """Wait until ``condition`` (plain, or a coroutine function) returns something true, and return that."""
     deadline_s = asyncio.get_running_loop().time() + within_s
     pause_s = 0.01
