@@ -11,6 +11,7 @@ from django.utils import timezone
 
 from nfvportal.agent.roles import ROLES
 from nfvportal.desired import SPECS
+from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.inventory.enrolment import (
     ReportedInterface,
     device_enrol,
@@ -21,7 +22,6 @@ from nfvportal.inventory.enrolment import (
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.inventory.services import device_authenticate
 from nfvportal.lib.errors import InvalidInputError
-from tests.support.archive import unpacked_archive
 from tests.support.people import session_client
 
 # These read packets of others, or belong to the lab: they need more packages.
@@ -171,7 +171,8 @@ def test_the_line_installs_what_a_bare_debian_lacks(gateway: Device, tmp_path: P
 @pytest.mark.slow
 @pytest.mark.parametrize("role", sorted(ROLES))
 def test_the_archive_has_all_that_a_role_needs(role: str, tmp_path: Path) -> None:
-    archive = unpacked_archive()
+    archive = tmp_path / "agent.zip"
+    archive.write_bytes(agent_archive())
     module = ROLES[role].partition(":")[0]
     code = f"import sys; sys.path.insert(0, {str(archive)!r}); import nfvportal.agent.__main__, {module}"
     # Isolated, and without this environment's packages where the role needs none.
