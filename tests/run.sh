@@ -116,7 +116,7 @@ scenarios)
     start_background background "$SCENARIOS and background"
     computing=$!
     run_untimed scenarios "$SCENARIOS and scenario"
-    # The timed scenarios mostly wait, and last about twice as long as the others. These tests use the CPU meanwhile.
+    # The timed scenarios often wait, and end long after the others. These tests use the CPU meanwhile.
     run_untimed services "$SCENARIOS and services" "$PARALLEL 3"
     collect background $computing
     collect scenarios-timed $timed

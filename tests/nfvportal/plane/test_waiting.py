@@ -54,6 +54,6 @@ def test_a_loop_that_polls_sleeps_where_others_want_all_processors(
 
 
 def test_a_wait_in_which_nothing_came_counts_as_a_pause(has_slept, monkeypatch):
-    """Else the loop takes sparse frames for a burst, and sleeps to let more of them gather."""
+    """Otherwise the loop takes sparse frames for a burst, and sleeps to let more of them gather."""
     monkeypatch.setattr(os, "cpu_count", lambda: 1000)
     wait_until(lambda: not any(has_slept(True) for _ in range(12)), "it stays awake")
