@@ -38,11 +38,11 @@ test-long: ## all three tiers, with full repetition counts and a random Hypothes
 test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power and debian12' selects some)
 	$(SETUP) test
 	$(SETUP) vm
-	@exec $(PYTHON) -m pytest -m vm -v -n 2 --dist loadgroup --no-loadscope-reorder -k '$(ONLY)' tests/vm
+	@exec $(PYTHON) -m pytest -m vm -v -n 2 --dist loadgroup --no-loadscope-reorder -k '$(ONLY)' tests/external/vm
 
-test-controllers: ## incidents on real OpenDaylight and etcd 3.6 and 3.7; needs Maven and Go (see tests/controllers/run.sh)
+test-controllers: ## incidents on real OpenDaylight and etcd 3.6 and 3.7; needs Maven and Go (see tests/external/controllers/run.sh)
 	$(SETUP) test
-	@exec sh tests/controllers/run.sh
+	@exec sh tests/external/controllers/run.sh
 
 lint: ## ruff, mypy, import-linter and the JavaScript checks only
 	$(SETUP) test
@@ -65,7 +65,7 @@ paper: ## compare the last benchmark results with papers and other systems
 
 screenshots: ## regenerate the manual's screenshots from the demo
 	$(SETUP) test
-	@exec $(PYTHON) -m tests.manual.screenshots
+	@exec $(PYTHON) -m tests.unit.manual.screenshots
 
 lock: ## make the hashed locks again from pyproject.toml, requirements/*.in and package.json
 	$(SETUP) lock

@@ -11,9 +11,9 @@ from hypothesis import settings
 from pytest_django import DjangoDbBlocker
 
 from nfvportal.bench.steal import has_host, processors_awake
+from tests.bed.portal import RUNNING
 from tests.support.examples import PROFILE, examples
 from tests.support.tables import empty_patiently, tables_note
-from tests.support.whole_portal import RUNNING
 
 # No deadlines: how long an example takes depends on the machine. `make test-long` searches with new random examples.
 settings.register_profile("search", deadline=None)

@@ -7,7 +7,7 @@ BIN=.venv/bin
 PYTEST="$BIN/python -m pytest"
 PARALLEL='--dist loadgroup --no-loadscope-reorder -n'
 LOGS=.pytest_cache/logs
-# The tiers, as marker expressions. tests/architecture/test_tiers.py checks that each test is in exactly one.
+# The tiers, as marker expressions. tests/unit/architecture/test_tiers.py checks that each test is in exactly one.
 TEST='smoke or not (slow or lab or browser or timed or scenario or background or services or vm)'
 INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or background or services or vm)'
 SCENARIOS='(scenario or background or services) and not vm'
@@ -95,7 +95,7 @@ test)
     collect kernels $kernels
     echo 'Starting the demo for the smoke tests; their output follows when they end.'
     # The demo needs more than one core. Beside the workers, it starves them and is starved itself.
-    start_timed test "$TEST" tests/demo
+    start_timed test "$TEST" tests/system/demo
     collect test-timed $!
     run_untimed test "$TEST" "$PARALLEL 3"
     show_slowest test

@@ -18,10 +18,11 @@ from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.daemons import process_end
 from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.supervise.check import RoundTrip
-from tests.sites.network import LANS, PORTAL_ADDRESS, PREFIX, SITES, inside, network, run, second_gateway_wire
-from tests.support.portal_client import PortalClient
+from tests import CHECKOUT
+from tests.bed.network import LANS, PORTAL_ADDRESS, PREFIX, SITES, inside, network, run, second_gateway_wire
+from tests.bed.operator import PortalClient
+from tests.bed.portal import WholePortal, whole_portal
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
 
 RATES_BPS = {"fiber": 50_000_000, "dsl": 20_000_000}
 TRAFFIC = Path(__file__).with_name("traffic.py")

@@ -8,8 +8,8 @@ from typing import Any
 
 from nfvportal.lab.client import LabClient
 from nfvportal.supervise.check import Browser, CheckError, RoundTrip
+from tests.bed.portal import WholePortal
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal
 
 WORKING = ("up", "pausing")
 UPSTREAM_GATEWAY = "gw-a"

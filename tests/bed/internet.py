@@ -9,7 +9,7 @@
 
 from contextlib import contextmanager
 
-from tests.sites.network import (
+from tests.bed.network import (
     LANS,
     MANAGEMENT,
     PORTAL_ADDRESS,
@@ -21,7 +21,7 @@ from tests.sites.network import (
     run,
     wire,
 )
-from tests.support.whole_portal import INTERNET_TARGETS
+from tests.bed.portal import INTERNET_TARGETS
 
 WEB, HEADQUARTERS, BEHIND_NAT = "192.0.2.6", "203.0.113.2", "172.31.0.2"
 HOSTS = {site: LANS[site][0].replace(".1/24", ".10") for site in SITES}

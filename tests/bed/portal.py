@@ -24,12 +24,12 @@ from nfvportal.lab.topology import TOPOLOGIES
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import postgres_plan
 from nfvportal.supervise.tether import tether
+from tests import CHECKOUT
 from tests.support.commands import Commands
 from tests.support.template import tables_copy, tables_template
 
 # Portals that run now, for whoever tells of a failed test.
 RUNNING: "list[WholePortal]" = []
-CHECKOUT = Path(__file__).resolve().parents[2]
 READY_WITHIN_S = 180.0
 STOP_WITHIN_S = 120.0
 DISK_BYTES = 4 << 30  # a limit: memory is taken only for what is written

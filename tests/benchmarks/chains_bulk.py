@@ -24,14 +24,14 @@ from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network
-from tests.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
-from tests.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC
-from tests.chains.agent.test_plane_in_lab import chain_of
-from tests.compatibility.history import has_release, release_extract
-from tests.nfvportal.agent.in_namespace import enter, ip
-from tests.package.installation import CHECKOUT
+from tests import CHECKOUT
+from tests.device.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
+from tests.device.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC
+from tests.device.chains.agent.test_plane_in_lab import chain_of
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
+from tests.unit.compatibility.history import has_release, release_extract
+from tests.unit.nfvportal.agent.in_namespace import enter, ip
 
 SIGNATURES = [
     {"name": f"s{n}", "pattern_hex": random.Random(n).randbytes(8 + n % 24).hex()} for n in range(1000)

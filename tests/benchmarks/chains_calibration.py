@@ -6,9 +6,9 @@ from apps.chains.seeds import CHAINS
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from tests.bed.portal import whole_portal
 from tests.support.chain_operator import ChainOperator
 from tests.support.rack import loops_ensure
-from tests.support.whole_portal import whole_portal
 
 OFF_GOAL_PERCENT = 25.0
 # Longer than drift needs to be noticed.

@@ -9,7 +9,7 @@ import time
 from concurrent.futures import ProcessPoolExecutor
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.chains.engine.random_cases import Report, run_cases
+from tests.unit.chains.engine.random_cases import Report, run_cases
 
 CASES = 100_000
 QUICK_CASES = 2_000

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any, Final
 
-from tests.sites.server_pair import ALLOWED, CLIENT, DENIED, ServerPair, received_count, sending
-from tests.sites.site_operator import SiteOperator, entered_sites, wait_answered
+from tests.bed.agents import SiteOperator, entered_sites, wait_answered
 from tests.support.waiting import wait_until
+from tests.system.boxes.server_pair import ALLOWED, CLIENT, DENIED, ServerPair, received_count, sending
 
 CHAINS: Final[dict[str, dict[str, Any]]] = {
     "built-in": {

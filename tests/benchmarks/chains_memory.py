@@ -25,16 +25,16 @@ from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.commands import ProgramMissingError, find_program
 from nfvportal.plane.jit.builds import wait_until_ready
+from tests.bed.agents import entered_sites
+from tests.bed.internet import HOSTS, WEB, make_internet
+from tests.bed.network import PREFIX, inside, ip, run
 from tests.benchmarks.process_memory import Usage, descendants, usage_of
-from tests.internet.conftest import InternetOperator
-from tests.internet.features import DENIED, GATEWAY, SLICE, SLICE_HOST, Features
-from tests.internet.network import HOSTS, WEB, make_internet
-from tests.sites.network import PREFIX, inside, ip, run
-from tests.sites.site_operator import entered_sites
-from tests.sites.test_sites_chains import submit, wait_ready
 from tests.support.rack import loops_ensure
 from tests.support.split_marker import PARAMS
 from tests.support.waiting import wait_until
+from tests.system.boxes.test_chains import submit, wait_ready
+from tests.system.internet.conftest import InternetOperator
+from tests.system.internet.features import DENIED, GATEWAY, SLICE, SLICE_HOST, Features
 
 GOAL_MB = 250.0
 ROLES = ("mptcp.sensor", "mptcp.enforcer", "cluster.switch")

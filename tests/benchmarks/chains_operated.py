@@ -14,10 +14,10 @@ from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
+from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.chains_speed import CHAIN_ENDS, FLOOD, FLOWS, capture_of
 from tests.support.chain_operator import API, ChainOperator
 from tests.support.rack import SERVERS, loops_ensure, nf_pids
-from tests.support.whole_portal import WholePortal, whole_portal
 
 RATE_PPS, STEP_S = 150_000, 12
 # The sink's interface also receives ARP and neighbour discovery, which would hide lost frames.

@@ -18,8 +18,8 @@ from apps.chains.engine.hybrid import Plan
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.room import cores_of
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.chains.engine.planner_twin import checked_instance, random_chain, random_constants
-from tests.chains.engine.valid_root import is_valid_root
+from tests.unit.chains.engine.planner_twin import checked_instance, random_chain, random_constants
+from tests.unit.chains.engine.valid_root import is_valid_root
 
 INSTANCES = 10_000
 QUICK_INSTANCES = 200

@@ -24,9 +24,9 @@ from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.linux.syscalls import wait_precisely
 from nfvportal.plane.packet_socket import PacketSocket
 from tests.benchmarks.chains_plane import chain_of
-from tests.chains.engine.baselines import proportional_split
 from tests.support.rack import SERVERS, Rack, Run, rack
 from tests.support.waiting import wait_until
+from tests.unit.chains.engine.baselines import proportional_split
 
 WAITS_US = (1000, 3000, 3000)
 # What a packet takes beyond that: it wakes a process, which oversleeps.

@@ -9,7 +9,7 @@ from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.traffic.split_message import connect
 from nfvportal.linux.syscalls import inside_network
 from tests.benchmarks.chains_bulk import isolated, median_row, served_box, transfer
-from tests.chains.agent.streams.bed import chain_with, hosts_of
+from tests.device.chains.agent.streams.bed import chain_with, hosts_of
 from tests.support.foreign import missing_tool
 
 DURATION_S = 2

@@ -10,6 +10,7 @@ from typing import Any, Final
 from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.verification import verify
 from nfvportal.bench.rows import BenchOptions, Row
+from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.cluster_assist import raft_assist
 from tests.benchmarks.cluster_fallback import fallback
 from tests.benchmarks.cluster_p4 import p4
@@ -18,9 +19,8 @@ from tests.benchmarks.cluster_raft import raft_node
 from tests.benchmarks.cluster_relay import relay
 from tests.benchmarks.cluster_repair import repair
 from tests.benchmarks.cluster_stores import stores
-from tests.cluster.engine.raft.random_steps import VARIANTS, Report, run_steps
-from tests.cluster.engine.routes.networks import SIXTEEN_LINKS
-from tests.support.whole_portal import WholePortal, whole_portal
+from tests.unit.cluster.engine.raft.random_steps import VARIANTS, Report, run_steps
+from tests.unit.cluster.engine.routes.networks import SIXTEEN_LINKS
 
 FOUND_GOAL_S: Final = 3.0
 # Some troubles begin later than the fault: a member's network must have broken down three times, every six seconds,

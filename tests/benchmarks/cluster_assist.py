@@ -18,7 +18,7 @@ from nfvportal.bench.rows import BenchOptions, Better, Row
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.bpf import shared_memory
 from nfvportal.linux.syscalls import inside_network, new_network, set_interface_up
-from tests.cluster.agent.raft_bed import KEY, RaftBed
+from tests.device.cluster.agent.raft_bed import KEY, RaftBed
 from tests.support.waiting import wait_until
 
 HELP: Final = {"plain": "", "copies": "copies", "quorum": "quorum", "both": "copies,quorum"}

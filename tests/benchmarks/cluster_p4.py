@@ -13,8 +13,8 @@ from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.syscalls import inside_network, new_network
 from tests.benchmarks.cluster_assist import Members, _since, _used_ms
-from tests.cluster.agent.raft_bed import KEY
-from tests.cluster.p4_bed import MISSING, p4_cluster
+from tests.device.cluster.agent.raft_bed import KEY
+from tests.device.cluster.p4_bed import MISSING, p4_cluster
 from tests.support.waiting import eventually
 
 ROUNDS, WRITES = 21, 200

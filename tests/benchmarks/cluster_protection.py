@@ -12,10 +12,10 @@ from typing import Final
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.client import LabClient
+from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.ospf import frr_fetch, ospf_running
 from tests.benchmarks.stream import Packets, interruption_ms, pause_ms, stream
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal, whole_portal
 
 BEFORE_S: Final = 0.6
 OSPF_S: Final = 8.0  # it may wait 5 s before it tells of a second change

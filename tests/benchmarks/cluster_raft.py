@@ -9,7 +9,7 @@ from typing import Final
 
 from apps.cluster.agent.raft.client import MapClient
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.cluster.agent.raft_bed import KEY, RaftBed, torment
+from tests.device.cluster.agent.raft_bed import KEY, RaftBed, torment
 
 CLIENTS: Final = (1, 16)
 WRITES: Final = 4000

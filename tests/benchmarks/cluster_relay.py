@@ -8,7 +8,7 @@ from statistics import median
 from typing import Any, Final
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.cluster.etcd_bed import Bed, etcd_bed
+from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.waiting import wait_until
 
 GOAL_S: Final = 5.0

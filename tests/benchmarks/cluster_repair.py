@@ -11,8 +11,8 @@ from typing import Final
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.topology import TOPOLOGIES
+from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.cluster_protection import PROTECT, told
-from tests.support.whole_portal import WholePortal, whole_portal
 
 REPAIRED_GOAL_S: Final = 5.0
 INSIDE: Final = "from tests.benchmarks.cluster_incidents import comes_back, deadlock, unasked; "

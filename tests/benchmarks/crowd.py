@@ -1,6 +1,6 @@
 """Many gateways in one process: they speak the agent protocol, say yes to every spec, and count what they get.
 
-``python -m tests.sites.crowd URL`` reads ``name token`` lines until an empty one, connects them all and prints
+``python -m tests.benchmarks.crowd URL`` reads ``name token`` lines until an empty one, connects them all and prints
 ``ready``; after each further line it prints how many specs each gateway got so far, as JSON.
 """
 

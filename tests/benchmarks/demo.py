@@ -17,9 +17,10 @@ import psycopg2
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.supervise.tether import tether
+from tests import CHECKOUT
+from tests.bed.portal import OWN_NAMES
 from tests.support.live_demo import LIVE, alarms_opened, live_apps, median_latencies_us
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import CHECKOUT, OWN_NAMES
 
 URL_GOAL_S: Final = 60.0
 FIRST_GOAL_S, LATER_GOAL_S = 180.0, 45.0

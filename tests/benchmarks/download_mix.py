@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from nfvportal.linux.syscalls import die_with_parent, inside_network
 from tests.benchmarks.chains_bulk import busy_s
-from tests.chains.agent.attachment.box import SERVER
-from tests.chains.agent.programs.traffic import tls_flights
+from tests.device.chains.agent.attachment.box import SERVER
+from tests.unit.chains.agent.programs.traffic import tls_flights
 
 CLIENTS, TLS_BYTES, HTTP_BYTES, HTTP_PER_TLS = 8, 20_000_000, 100_000, 50
 RULES = """

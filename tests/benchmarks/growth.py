@@ -18,9 +18,9 @@ import psutil
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.supervise.check import RoundTrip
+from tests.bed.portal import WholePortal, whole_portal
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal, whole_portal
-from tests.wan.branches import HUB_COUNT, branch_table
+from tests.unit.wan.branches import HUB_COUNT, branch_table
 
 SIZES, SIZES_QUICK = (200, 2000), (30, 60)
 IMPORT_GOAL_S = 180.0

@@ -16,7 +16,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.support.services import CHECKOUT, Servers
+from tests import CHECKOUT
+from tests.support.services import Servers
 
 CLIENTS = 100
 STRETCH_CLIENTS = 200

@@ -21,8 +21,9 @@ from playwright.sync_api import Browser, Page
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.client import LabClient
+from tests import CHECKOUT
+from tests.bed.portal import WholePortal, whole_portal
 from tests.support.chromium import MISSING, chromium, chromium_path
-from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
 
 GOAL_MS = 300.0
 FAULTS = 50

@@ -8,7 +8,7 @@ import statistics
 from collections.abc import Sequence
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.support.whole_portal import whole_portal
+from tests.bed.portal import whole_portal
 
 
 def run(options: BenchOptions) -> Sequence[Row]:

@@ -11,9 +11,9 @@ from django.db import connection, transaction
 from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_delete
 from nfvportal.inventory.models import Device
-from tests.slices.network import MONITOR, create, links_measure, request
 from tests.support.chains import box_make
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.slices.network import MONITOR, create, links_measure, request
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 WEEKDAYS = {"days": ["mon", "tue", "wed", "thu", "fri"], "time_zone": "Europe/Paris"}
 NIGHTS = {"start_time": "22:00", "end_time": "05:00", "time_zone": "America/New_York"}

@@ -35,7 +35,7 @@ from tests.benchmarks.wan_proxy import proxy_rows
 from tests.benchmarks.wan_replay import replay_rows
 from tests.benchmarks.wan_troubles import takeover_rows, trouble_rows
 from tests.benchmarks.wan_tunnels import tunnel_rows
-from tests.wan.agent.one_address import CLIENT_NODE, announce_ports
+from tests.device.wan.agent.one_address import CLIENT_NODE, announce_ports
 
 NAME = "wan"
 WARM_S = 4.0

@@ -14,9 +14,9 @@ from functools import partial
 from typing import Any
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.sites.site_operator import SiteOperator, entered_sites
+from tests import CHECKOUT
+from tests.bed.agents import SiteOperator, entered_sites
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import CHECKOUT
 
 COUNT, COUNT_QUICK = 200, 20
 CHANGES = 10
@@ -64,7 +64,7 @@ def crowd(operator: SiteOperator, devices: Sequence[dict[str, Any]]) -> Iterator
     """Let one process speak for some devices; wait until all have their first spec."""
     url = operator.portal.url.replace("http:", "ws:")
     process = subprocess.Popen(
-        [sys.executable, "-m", "tests.sites.crowd", url],
+        [sys.executable, "-m", "tests.benchmarks.crowd", url],
         cwd=CHECKOUT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
     )  # fmt: skip
     assert process.stdin is not None

@@ -7,8 +7,7 @@ from itertools import product
 from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.support.waiting import wait_until
-from tests.wan.agent.internet_bed import (
+from tests.device.wan.agent.internet_bed import (
     FIBER,
     HEADQUARTERS,
     SERVER,
@@ -17,6 +16,7 @@ from tests.wan.agent.internet_bed import (
     internet_bed,
     receive,
 )
+from tests.support.waiting import wait_until
 
 REPETITIONS = 5
 FAILOVER_GOAL_MS, BONDING_GOAL = 1000.0, 1.7

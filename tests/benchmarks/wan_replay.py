@@ -15,10 +15,10 @@ from typing import Any
 import numpy as np
 
 from nfvportal.bench.rows import BenchOptions, Better, Row
+from tests import CHECKOUT
 from tests.benchmarks.wan_recordings import HALF, Direction, names_of, recorded, steady
 from tests.benchmarks.wan_replay_outcome import BEFORE, CUT_MS, NOTHING, OURS, Outcome, World, outcome_of
 
-ROOT = Path(__file__).parents[2]
 MINUTES = 4
 DELAY_MS = 25
 CUTS = 24
@@ -52,7 +52,7 @@ MADE_UP = {
 
 def replay_rows(options: BenchOptions) -> list[Row]:
     """Return the figures of all recordings, and of links of other kinds."""
-    folder = Path(os.environ.get("TRACES") or ROOT / "var" / "traces")
+    folder = Path(os.environ.get("TRACES") or CHECKOUT / "var" / "traces")
     duration_ms = 60_000 * (2 if options.quick else MINUTES)
     rng = np.random.default_rng(options.seed)
     recordings = {name: _recording(folder, name, duration_ms) for name in names_of(folder)}

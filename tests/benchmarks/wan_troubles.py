@@ -6,9 +6,9 @@ from itertools import pairwise
 from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
+from tests.bed.agents import entered_sites, traffic, wait_answered
+from tests.bed.network import cut_off
 from tests.benchmarks.wan_bed import HOST, WanBed, wan_bed
-from tests.sites.network import cut_off
-from tests.sites.site_operator import entered_sites, traffic, wait_answered
 
 SERVER = "10.20.0.10"
 WARM_S, SETTLED_S, MEASURED_S = 3.0, 10.0, 5.0

@@ -9,8 +9,8 @@ from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.bench.steal import StealMeter
-from tests.sites.network import dropped, queues_set
-from tests.sites.site_operator import SiteOperator, entered_sites, traffic
+from tests.bed.agents import SiteOperator, entered_sites, traffic
+from tests.bed.network import dropped, queues_set
 from tests.support.waiting import wait_until
 
 SERVER = "10.20.0.10"

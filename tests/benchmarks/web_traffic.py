@@ -8,7 +8,7 @@ from pydoc_data.topics import topics
 from statistics import median
 
 from nfvportal.linux.syscalls import inside_network
-from tests.chains.agent.attachment.box import SERVER, Box
+from tests.device.chains.agent.attachment.box import SERVER, Box
 
 REQUEST_BYTES = 1400
 REQUESTS_PER_CONNECTION = 20

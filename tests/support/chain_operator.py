@@ -4,9 +4,9 @@ import json
 from typing import Any
 
 from nfvportal.supervise.check import Browser, RoundTrip
+from tests.bed.portal import WholePortal
 from tests.support.rack import SERVERS
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal
 
 API = "/api/v1/chains"
 

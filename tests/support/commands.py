@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal.supervise.tether import tether
+from tests import CHECKOUT
 
-CHECKOUT: Final = Path(__file__).resolve().parents[2]
 LOADED: Final = """
 import json, os, signal, sys
 import django

@@ -1,7 +1,6 @@
 """Helpers for the tests of the apps' configuration sections."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -12,8 +11,9 @@ from nfvportal.events.models import Event
 from nfvportal.inputs.documents import read_document
 from nfvportal.inventory.models import DeviceMark
 from nfvportal.jobs.models import Job
+from tests import CHECKOUT
 
-EXAMPLES = Path(__file__).resolve().parents[2] / "examples" / "config"
+EXAMPLES = CHECKOUT / "examples" / "config"
 
 
 def example(app):

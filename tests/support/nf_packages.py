@@ -5,7 +5,8 @@ import sysconfig
 import venv
 from pathlib import Path
 
-from tests.package.installation import CHECKOUT, uv
+from tests import CHECKOUT
+from tests.system.package.installation import uv
 
 FAULTY = {name: f"faulty_nfs:{name.title()}" for name in ("filter", "passive", "asker", "searcher")}
 BROKEN = {"no_import": "no_import:Nf", "import_crash": "import_crash:Nf", "no_class": "faulty_nfs:misbehave"}

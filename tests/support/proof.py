@@ -24,11 +24,11 @@ from apps.chains.engine.nfs.network_function import state_digest
 from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
 from apps.chains.engine.packets.packet import parse
 from apps.chains.formats.device_spec import Stepped
-from tests.chains.engine.valid_root import is_valid_root
 from tests.support.foreign import make_twin
 from tests.support.rack import SERVERS, Rack, Run, nf_pids
 from tests.support.rack_window import came, came_map
 from tests.support.waiting import wait_until
+from tests.unit.chains.engine.valid_root import is_valid_root
 
 WINDOW = 256
 PATIENT_US = 30_000_000

@@ -25,9 +25,9 @@ from nfvportal.supervise.postgres import postgres_plan
 from nfvportal.supervise.tether import tether
 from nfvportal.supervise.valkey import valkey_answers, valkey_argv, valkey_find
 from nfvportal.workers.queues import QUEUES
+from tests import CHECKOUT
 from tests.support.template import tables_copy
 
-CHECKOUT = Path(__file__).resolve().parents[2]
 READY_WITHIN_S = 120
 WORKER_NAME = "test-worker"  # what the database calls its connections
 

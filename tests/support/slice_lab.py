@@ -12,10 +12,10 @@ from typing import Any
 
 from nfvportal.lab.client import LabRefused, LabUnavailable
 from nfvportal.lab.topology import load_topology
-from tests.crash.operator import Operator
+from tests.bed.branch_lab import Operator
+from tests.bed.portal import PATIENCE, whole_portal
 from tests.support import echo_flows
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import PATIENCE, whole_portal
 
 API = "/api/v1/slices/slices/"
 SERVER = "10.2.0.10"

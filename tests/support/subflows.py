@@ -13,7 +13,7 @@ from apps.chains.engine.packets.packet import parse
 
 FIN, SYN, RST, ACK = 1, 2, 4, 16
 MARKER = b"NFVPORTAL-TEST-MARKER-0001"
-CAPTURES = Path(__file__).parents[1] / "chains" / "captures"
+CAPTURES = Path(__file__).parents[1] / "unit" / "chains" / "captures"
 # Recorded from Linux in network namespaces: name -> the number of subflows.
 SUBFLOW_COUNTS = {
     "split-2-subflows": 2,

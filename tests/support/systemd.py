@@ -1,6 +1,6 @@
 """A stand-in for systemd, which this machine may lack: it holds the guard's socket, and runs the guard's real command.
 
-The tests in ``tests/vm`` use the real one.
+The tests in ``tests/external/vm`` use the real one.
 """
 
 import contextlib

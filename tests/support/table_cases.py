@@ -4,7 +4,7 @@ from pathlib import Path
 
 from nfvportal.inventory.models import Device, Interface, Link, Site
 
-CASES = Path(__file__).parents[1] / "nfvportal" / "inputs" / "tables"
+CASES = Path(__file__).parents[1] / "unit" / "nfvportal" / "inputs" / "tables"
 
 
 def two_sites() -> None:

@@ -18,8 +18,8 @@ from pathlib import Path
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import Postgres, postgres_plan, wait_for_url
 from nfvportal.supervise.tether import tether
+from tests import CHECKOUT
 
-CHECKOUT = Path(__file__).resolve().parents[2]
 KEPT = CHECKOUT / ".pytest_cache" / "tables"
 
 

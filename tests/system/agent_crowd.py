@@ -1,4 +1,4 @@
-"""Many agents in one process: ``python -m tests.supervise.fleet URL FOLDER`` runs one for each line ``name token``.
+"""Many agents in one process: ``python -m tests.system.agent_crowd URL FOLDER`` runs one for each line ``name token``.
 
 They are real ones without roles, and all come at once. Together they report ``EVENTS_PER_S``. After each further line,
 and when standard input ends, they wait until the portal has acknowledged all, and print how many there were so far.

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from nfvportal.lab.client import LabClient
-from tests.crash.operator import Operator
-from tests.support.whole_portal import PATIENCE, WholePortal, whole_portal
+from tests.bed.branch_lab import Operator
+from tests.bed.portal import PATIENCE, WholePortal, whole_portal
 
 
 def pytest_itemcollected(item):

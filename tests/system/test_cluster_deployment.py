@@ -11,11 +11,11 @@ import requests
 
 from apps.cluster.agent.server.process import ServerProcess
 from nfvportal.supervise.tether import tether
-from tests.cluster.test_deployed_clusters import expect
+from tests.bed.portal import whole_portal
+from tests.device.cluster.test_deployed_clusters import expect
 from tests.support.confined import assert_confined
 from tests.support.consensus import API, NAMES, servers_kill
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.support.whole_portal import whole_portal
 
 pytestmark = pytest.mark.scenario
 TOKENS = """

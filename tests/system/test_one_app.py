@@ -10,8 +10,8 @@ from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.plugins.discovery import DEFAULT_APPS, manifest_of
 from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.portal import PortalOptions
+from tests.bed.portal import whole_portal
 from tests.support.examples import repetitions
-from tests.support.whole_portal import whole_portal
 
 pytestmark = pytest.mark.scenario
 

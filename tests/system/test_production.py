@@ -21,9 +21,10 @@ from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.installation import NGINX, TLS, UNITS, WEB_PORTS, Server, files_of
 from nfvportal.supervise.setup import tool_path
 from nfvportal.supervise.tether import tether
+from tests import CHECKOUT
+from tests.bed.portal import WholePortal, whole_portal
 from tests.support.examples import examples
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.support.whole_portal import CHECKOUT, WholePortal, whole_portal
 
 pytestmark = pytest.mark.slow
 FILES = files_of(Server("localhost", {"/api/v1/mptcp/captures/": 10**9}))
@@ -181,7 +182,7 @@ class Fleet:
         environment = {**os.environ, "SSL_CERT_FILE": str(machine.folder / "certificate.pem")}
         devices = self.portal.manage("shell", "-v", "0", "-c", DEVICES)
         self.process = subprocess.Popen(
-            [sys.executable, "-m", "tests.supervise.fleet", machine.url.replace("https", "wss"), str(folder)],
+            [sys.executable, "-m", "tests.system.agent_crowd", machine.url.replace("https", "wss"), str(folder)],
             cwd=CHECKOUT, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
             preexec_fn=tether(signal.SIGKILL),
         )  # fmt: skip

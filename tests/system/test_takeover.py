@@ -8,15 +8,15 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from tests.internet.network import WEB
-from tests.shop.conftest import FROM_ARCHIVE
-from tests.shop.test_shop import SHOP, Host
-from tests.sites.network import PREFIX, dropped, inside, ip, run, unplugged, wire
-from tests.sites.site_operator import with_numba
-from tests.sites.test_sites_chains import deploy, submit, wait_ready
-from tests.support.continuity import exchange, probing, session
+from tests.bed.agents import with_numba
+from tests.bed.internet import WEB
+from tests.bed.network import PREFIX, dropped, inside, ip, run, unplugged, wire
+from tests.bed.traffic import exchange, probing, session
 from tests.support.shop import seen_as
 from tests.support.waiting import wait_until
+from tests.system.boxes.test_chains import deploy, submit, wait_ready
+from tests.system.shop.conftest import FROM_ARCHIVE
+from tests.system.shop.test_shop import SHOP, Host
 
 pytestmark = pytest.mark.lab
 FIRST, SECOND = GATEWAYS = "b2-gw", "b2-gw2"

@@ -20,8 +20,9 @@ from nfvportal.supervise.locks import supervisor_pid
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.processes import web_lives
 from nfvportal.supervise.tether import tether
+from tests import CHECKOUT
+from tests.bed.portal import OWN_NAMES
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import CHECKOUT, OWN_NAMES
 
 pytestmark = pytest.mark.slow
 WORKERS = {"worker-control", "worker-engine", "worker-jobs", "worker-notices"}

@@ -14,18 +14,18 @@ from types import SimpleNamespace
 import pytest
 
 from nfvportal.supervise.check import CheckError
-from tests.internet.features import Features
-from tests.internet.network import HOSTS, WEB, black_hole
-from tests.internet.observed import socket_of
-from tests.shop.test_shop import OTHER_BRANCH, SHOP
-from tests.sites.network import dropped, inside, ip, run
-from tests.sites.test_sites_chains import deploy
+from tests.bed.internet import HOSTS, WEB, black_hole
+from tests.bed.network import dropped, inside, ip, run
+from tests.bed.traffic import probing, repeating, session
 from tests.support import shop
 from tests.support.chromium import chromium
-from tests.support.continuity import probing, repeating, session
 from tests.support.form_pages import FormPage
 from tests.support.lan_clients import name_server
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.boxes.test_chains import deploy
+from tests.system.internet.features import Features
+from tests.system.internet.observed import socket_of
+from tests.system.shop.test_shop import OTHER_BRANCH, SHOP
 
 pytestmark = pytest.mark.lab
 OUTAGE_S, RATES_BPS, DENIED = 180, {"download_bps": 8_000_000, "upload_bps": 4_000_000}, 8631

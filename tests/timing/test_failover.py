@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from tests.device.wan.agent.branch import GATEWAYS, HOME, LINKS, Branch, GatewayJournal, Pings
 from tests.support.waiting import wait_until
-from tests.wan.agent.branch import GATEWAYS, HOME, LINKS, Branch, GatewayJournal, Pings
 
 pytestmark = [pytest.mark.lab, pytest.mark.timed]
 

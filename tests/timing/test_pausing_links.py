@@ -13,8 +13,8 @@ import pytest
 
 from apps.wan.engine.detector import CRAWL_S, FAILURE_S
 from apps.wan.engine.silence_habit import SilenceHabit
+from tests.device.wan.agent.branch import GATEWAYS, Branch, running_branch
 from tests.support.waiting import wait_until
-from tests.wan.agent.branch import GATEWAYS, Branch, running_branch
 
 # A gateway does not count a stall of the machine as a link's pause, so these pauses need an idle machine.
 pytestmark = [pytest.mark.lab, pytest.mark.timed]

@@ -10,8 +10,8 @@ from functools import partial
 
 import pytest
 
-from tests.sites.network import LANS, dropped, inside, queues_set, run, unplugged
-from tests.sites.site_operator import SiteOperator, inventory, traffic
+from tests.bed.agents import SiteOperator, inventory, traffic
+from tests.bed.network import LANS, dropped, inside, queues_set, run, unplugged
 from tests.support.examples import repetitions
 from tests.support.waiting import PATIENCE_S, wait_until
 

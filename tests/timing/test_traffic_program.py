@@ -3,15 +3,14 @@
 import json
 import subprocess
 import sys
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.lab.traffic.loopback import ADDRESS, free_port
+from tests import CHECKOUT
+from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, free_port
 
 pytestmark = pytest.mark.timed
-ROOT = Path(__file__).parents[3]
 MODULE = ("-m", "nfvportal.lab.traffic")
 # The same program, which waits for a line after its imports: on a slow machine they take longer than the flow lasts.
 ON_SIGNAL = (
@@ -23,7 +22,7 @@ ON_SIGNAL = (
 def _start(part: str, port: int, *words: str, program: tuple[str, str] = MODULE) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [sys.executable, *program, part, "--address", ADDRESS, "--port", str(port), *words],
-        cwd=ROOT,
+        cwd=CHECKOUT,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,

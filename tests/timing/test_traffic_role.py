@@ -12,8 +12,8 @@ import pytest
 
 from nfvportal.lab.traffic.role import Traffic
 from nfvportal.lib.errors import InvalidInputError
-from tests.lab.traffic.loopback import ADDRESS, free_port, item
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, free_port, item
 
 pytestmark = pytest.mark.timed
 

@@ -13,8 +13,8 @@ from nfvportal.lab.traffic.flows import IPPROTO_MPTCP
 from nfvportal.lab.traffic.receivers import BUFFER_BYTES, StreamReceiver, make_receiver
 from nfvportal.lab.traffic.senders import REQUEST, BulkSender, RequestSender
 from nfvportal.lab.traffic.worker import connect, send_all
-from tests.lab.traffic.loopback import ADDRESS, Meter, flow, free_port, raw_client, running
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, Meter, flow, free_port, raw_client, running
 
 pytestmark = pytest.mark.timed
 SOL_MPTCP, MPTCP_INFO = 284, 1

@@ -13,8 +13,8 @@ import pytest
 from nfvportal.lab.traffic.flows import Flow
 from nfvportal.lab.traffic.receivers import VoiceReceiver
 from nfvportal.lab.traffic.senders import DATAGRAM, VoiceSender
-from tests.lab.traffic.loopback import ADDRESS, Meter, flow, free_port, running
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, Meter, flow, free_port, running
 
 pytestmark = pytest.mark.timed
 

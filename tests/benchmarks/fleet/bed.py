@@ -22,9 +22,10 @@ from websockets.exceptions import WebSocketException
 
 from nfvportal.supervise.check import CheckError, RoundTrip
 from nfvportal.supervise.tether import tether
-from tests.support.portal_client import PortalClient
+from tests import CHECKOUT
+from tests.bed.operator import PortalClient
+from tests.bed.portal import whole_portal
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import CHECKOUT, whole_portal
 
 PATIENCE_S = 900
 BRANCHES_PER_HUB, JOINED_AT_ONCE = 1000, 250

@@ -14,14 +14,14 @@ from tempfile import TemporaryDirectory
 
 from apps.wan.agent.telemetry.links import AROUND_INCIDENT_S
 from nfvportal.bench.rows import Row
+from tests.bed.agents import entered_sites
+from tests.bed.internet import nft
+from tests.bed.network import PORTAL_ADDRESS, inside, run
 from tests.benchmarks.fleet.gateways import DESTINATIONS
-from tests.internet.network import nft
-from tests.shop.conftest import ShopOperator, make_network
-from tests.shop.test_shop import Host
-from tests.sites.network import PORTAL_ADDRESS, inside, run
-from tests.sites.site_operator import entered_sites
 from tests.support import shop
 from tests.support.waiting import wait_until
+from tests.system.shop.conftest import ShopOperator, make_network
+from tests.system.shop.test_shop import Host
 
 PORT, HOST_COUNT, MONTH_S = 18443, 50, 30 * 86_400
 NGINX = """

@@ -33,9 +33,9 @@ from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.programs import find_etcd
 from nfvportal.linux.syscalls import inside_network, new_network
 from nfvportal.supervise.tether import tether
-from tests.cluster.kernels import batch
 from tests.support.etcd import Authority
 from tests.support.waiting import wait_until
+from tests.unit.cluster.kernels import batch
 
 NETWORK = "10.77."
 POLL_EVERY_S = 1.0
@@ -153,7 +153,7 @@ class Bed:
         """Start or restart a host's agent."""
         self.agent_stop(name)
         host = self.hosts[name]
-        command = [sys.executable, "-m", "tests.cluster.bed_agent", host.folder]
+        command = [sys.executable, "-m", "tests.device.cluster.bed_agent", host.folder]
         with (host.folder / "samples").open("ab") as samples:
             host.agent = self._spawn(name, command, stdin=subprocess.PIPE, stdout=samples, bufsize=0)
 

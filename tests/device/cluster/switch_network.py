@@ -21,8 +21,8 @@ from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.linux import netlink
 from nfvportal.linux.numbers import PROTECTION_PROTOCOL
 from nfvportal.linux.syscalls import die_with_parent, inside_network, set_interface_up
-from tests.cluster.engine.routes.networks import has_way
-from tests.cluster.kernels import PORT, Kernels
+from tests.unit.cluster.engine.routes.networks import has_way
+from tests.unit.cluster.kernels import PORT, Kernels
 
 ROLE = "cluster.switch"
 RTM_DELQDISC = 37

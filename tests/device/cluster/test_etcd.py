@@ -17,9 +17,9 @@ from apps.cluster.agent.drivers.adapters import answer_of, endpoint_ask, write_t
 from apps.cluster.agent.drivers.connection import tls_context
 from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, Told
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.etcd import Authority, Etcd, etcd_run, free_port, guard_run, member_run
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 
 @contextmanager

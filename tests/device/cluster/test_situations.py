@@ -16,7 +16,7 @@ from apps.cluster.services import readings
 from apps.cluster.specs import probe_port
 from nfvportal.alarms.kinds import KINDS
 from nfvportal.alarms.models import Alarm
-from tests.cluster.etcd_bed import Bed, etcd_bed
+from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.examples import repetitions
 from tests.support.people import session_client
 

@@ -8,7 +8,7 @@ from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.selectors import ClusterLine
 from nfvportal.events.models import Event
 from nfvportal.linux.commands import find_program
-from tests.cluster.etcd_bed import Bed, etcd_bed
+from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.examples import repetitions
 from tests.support.people import session_client
 

@@ -14,9 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.etcd_bed import Bed
-from tests.cluster.recorded import FOLDER
+from tests.device.cluster.etcd_bed import Bed
 from tests.support.waiting import wait_until
+from tests.unit.cluster.recorded import FOLDER
 
 needs_controllers = pytest.mark.skipif("CONTROLLERS" not in os.environ, reason="run make test-controllers")
 

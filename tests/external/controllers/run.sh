@@ -3,7 +3,7 @@
 #   JDK_HOME  a JDK 21, on which the shards start; by default one in /usr/lib/jvm, or else conda-forge's
 #   ATOMIX    an atomix-agent 3.1, which is not published; without it, Atomix is skipped
 #   ONLY      a pytest -k expression
-#   RECORD    1 rewrites tests/cluster/recorded/
+#   RECORD    1 rewrites tests/unit/cluster/recorded/
 set -eu
 cd "$(dirname "$0")/../.."
 export CONTROLLERS="$PWD/.venv/controllers"
@@ -25,7 +25,7 @@ set_up_jdk() {
 
 set_up_opendaylight() (
     need mvn Maven
-    cp -R tests/controllers/opendaylight "$CONTROLLERS"
+    cp -R tests/external/controllers/opendaylight "$CONTROLLERS"
     cd "$CONTROLLERS/opendaylight"
     mvn -q -B $PLUGIN:copy-dependencies -DincludeScope=runtime -DoutputDirectory=lib
     mvn -q -B $PLUGIN:copy -Dartifact=org.jolokia:jolokia-agent-jvm:2.6.0:jar:javaagent -DoutputDirectory=. -Dmdep.stripVersion
@@ -51,10 +51,10 @@ failed=''
 for version in $ETCD_VERSIONS; do
     set_up_etcd "$version"
     # Status 5 means that ONLY selects none of these.
-    PATH="$CONTROLLERS/etcd-$version:$PATH" $PYTEST -k "${ONLY:-}" tests/controllers/test_etcd.py \
-        tests/cluster/agent/test_prepared_relays.py tests/cluster/test_store_lifetime.py \
-        tests/cluster/test_deployed_clusters.py::test_the_life_of_an_etcd_cluster ||
+    PATH="$CONTROLLERS/etcd-$version:$PATH" $PYTEST -k "${ONLY:-}" tests/external/controllers/test_etcd.py \
+        tests/device/cluster/agent/test_prepared_relays.py tests/device/cluster/test_store_lifetime.py \
+        tests/device/cluster/test_deployed_clusters.py::test_the_life_of_an_etcd_cluster ||
         [ $? -eq 5 ] || failed="$failed, etcd $version"
 done
-$PYTEST -k "${ONLY:-}" tests/controllers --ignore tests/controllers/test_etcd.py || [ $? -eq 5 ] || failed="$failed, controllers"
+$PYTEST -k "${ONLY:-}" tests/external/controllers --ignore tests/external/controllers/test_etcd.py || [ $? -eq 5 ] || failed="$failed, controllers"
 [ -z "$failed" ] || { echo "FAILED: ${failed#, }" >&2; exit 1; }

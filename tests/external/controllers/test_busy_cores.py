@@ -11,9 +11,9 @@ import pytest
 
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.specs import probe_port
-from tests.cluster.agent.test_prepared_relays import states
-from tests.cluster.etcd_bed import etcd_bed
-from tests.controllers.beds import needs_controllers
+from tests.device.cluster.agent.test_prepared_relays import states
+from tests.device.cluster.etcd_bed import etcd_bed
+from tests.external.controllers.beds import needs_controllers
 
 pytestmark = [needs_controllers, pytest.mark.django_db, pytest.mark.lab, pytest.mark.timeout(1200)]
 HALF_S = 300

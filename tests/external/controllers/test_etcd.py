@@ -5,8 +5,8 @@ import pytest
 from apps.cluster.agent.drivers.adapters import endpoint_ask, tls_of
 from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import Access
-from tests.cluster.etcd_bed import etcd_bed
-from tests.controllers.beds import needs_controllers, record
+from tests.device.cluster.etcd_bed import etcd_bed
+from tests.external.controllers.beds import needs_controllers, record
 
 pytestmark = [needs_controllers, pytest.mark.django_db, pytest.mark.lab]
 

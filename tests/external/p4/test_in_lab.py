@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from tests.cluster.p4_bed import needs_p4
+from tests.bed.portal import whole_portal
+from tests.device.cluster.p4_bed import needs_p4
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.support.whole_portal import whole_portal
 
 pytestmark = [needs_p4, pytest.mark.scenario]
 KEY = "from apps.cluster.models import Deployment; print(Deployment.objects.get().secrets['secret'])"

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from typing import Final
 
 from apps.wan.engine.pair_verdict import WORKING
-from tests.sites.site_operator import TRAFFIC
-from tests.vm.images import Image
-from tests.vm.machine import Machine
-from tests.vm.namespaces import Namespace
-from tests.vm.network import HOST, HQ_HOST, PORTAL_NAME, WEB, Network, new_network
-from tests.vm.portal import Administrator, native_portal
-from tests.vm.waiting import wait_for, wait_for_value
+from tests.bed.agents import TRAFFIC
+from tests.external.vm.images import Image
+from tests.external.vm.machine import Machine
+from tests.external.vm.namespaces import Namespace
+from tests.external.vm.network import HOST, HQ_HOST, PORTAL_NAME, WEB, Network, new_network
+from tests.external.vm.portal import Administrator, native_portal
+from tests.external.vm.waiting import wait_for, wait_for_value
 
 GATEWAY: Final = "lyon-gw"
 LINKS: Final = ("lyon-wan1", "lyon-wan2")

@@ -5,10 +5,10 @@ from collections.abc import Generator, Iterator
 
 import pytest
 
-from tests.vm.branch import Branch, new_branch
-from tests.vm.images import RELEASES, Image, Release, image_of
-from tests.vm.machine import KERNELS, Machine
-from tests.vm.network import RUNNING, Network, new_network
+from tests.external.vm.branch import Branch, new_branch
+from tests.external.vm.images import RELEASES, Image, Release, image_of
+from tests.external.vm.machine import KERNELS, Machine
+from tests.external.vm.network import RUNNING, Network, new_network
 
 LIMIT_S = 3 * 3600  # for one test with its fixtures; it only ends one that hangs
 
@@ -116,5 +116,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         )
         took_s = sum(report.duration for report in reports)
         total_s += took_s
-        terminalreporter.line(f"{result:<8}{took_s:5.0f} s  {kernel:<24}{name.removeprefix('tests/vm/')}")
+        terminalreporter.line(
+            f"{result:<8}{took_s:5.0f} s  {kernel:<24}{name.removeprefix('tests/external/vm/')}"
+        )
     terminalreporter.line(f"Sum of all scenarios: {total_s / 60:.1f} minutes")

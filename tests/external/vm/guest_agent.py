@@ -1,6 +1,6 @@
 """Runs commands in a machine through QEMU's guest agent. It uses a serial port, so it works without the network.
 
-``python -m tests.vm.guest_agent FOLDER COMMAND`` runs one in the machine of a test that is still running.
+``python -m tests.external.vm.guest_agent FOLDER COMMAND`` runs one in the machine of a test that is still running.
 """
 
 import base64

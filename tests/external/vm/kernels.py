@@ -8,8 +8,8 @@ import zipfile
 from pathlib import Path
 from typing import Final
 
-from tests.vm.branch import Branch
-from tests.vm.images import Image, cached, run
+from tests.external.vm.branch import Branch
+from tests.external.vm.images import Image, cached, run
 
 AGENT_CACHE: Final = "/root/.cache/nfvportal"
 LIBRARIES: Final = ("numba", "llvmlite", "numpy", "hyperscan")

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal.supervise.setup import CHECKOUT
-from tests.vm.guest_agent import SOCKET_NAME, GuestAgent
-from tests.vm.images import Image, cached, mac_address, run, wheel_of
-from tests.vm.namespaces import Namespace
-from tests.vm.waiting import PATIENCE_S, wait_for
+from tests.external.vm.guest_agent import SOCKET_NAME, GuestAgent
+from tests.external.vm.images import Image, cached, mac_address, run, wheel_of
+from tests.external.vm.namespaces import Namespace
+from tests.external.vm.waiting import PATIENCE_S, wait_for
 
 CPU_MODEL: Final = "Nehalem"  # the oldest that numpy runs on; wider vectors are slower to emulate
 KERNEL_OPTIONS: Final = (

@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from tests.vm.images import Image, mac_address
-from tests.vm.machine import Machine
-from tests.vm.namespaces import Namespace
+from tests.external.vm.images import Image, mac_address
+from tests.external.vm.machine import Machine
+from tests.external.vm.namespaces import Namespace
 
 NAME_SERVER: Final = "192.0.2.1"
 SERVER: Final = "192.0.2.20"

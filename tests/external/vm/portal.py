@@ -15,12 +15,12 @@ from typing import Any
 
 from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.supervise.check import Browser, RoundTrip
-from tests.support.portal_client import PortalClient
-from tests.support.whole_portal import whole_portal
-from tests.vm.images import run
-from tests.vm.namespaces import Namespace
-from tests.vm.network import PORTAL_NAME, Network
-from tests.vm.waiting import PATIENCE_S, wait_for, wait_for_value
+from tests.bed.operator import PortalClient
+from tests.bed.portal import whole_portal
+from tests.external.vm.images import run
+from tests.external.vm.namespaces import Namespace
+from tests.external.vm.network import PORTAL_NAME, Network
+from tests.external.vm.waiting import PATIENCE_S, wait_for, wait_for_value
 
 NGINX = """
 daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr;

@@ -13,14 +13,14 @@ import time
 
 import pytest
 
-from tests.compatibility.history import release_extract
-from tests.compatibility.stored.test_agents import ARCHIVE
-from tests.sites.test_sites_chains import deploy, submit
-from tests.vm.branch import GATEWAY, OPEN_PORT, OTHER_PORT, PREINSTALLED, PUBLIC, new_branch, seen_as
-from tests.vm.kernels import install_kernels
-from tests.vm.network import HOST, HQ_HOST, WEB
-from tests.vm.test_chains import FIREWALL
-from tests.vm.waiting import wait_for, wait_for_value
+from tests.external.vm.branch import GATEWAY, OPEN_PORT, OTHER_PORT, PREINSTALLED, PUBLIC, new_branch, seen_as
+from tests.external.vm.kernels import install_kernels
+from tests.external.vm.network import HOST, HQ_HOST, WEB
+from tests.external.vm.test_chains import FIREWALL
+from tests.external.vm.waiting import wait_for, wait_for_value
+from tests.system.boxes.test_chains import deploy, submit
+from tests.system.upgrades.test_agents import ARCHIVE
+from tests.unit.compatibility.history import release_extract
 
 FOLDER = "/opt/nfvportal-agent"
 PROBE_EVERY_S, MAX_PROBES = 0.01, 360_000

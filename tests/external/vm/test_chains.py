@@ -2,12 +2,12 @@
 
 import contextlib
 
-from tests.sites.test_sites_chains import deploy, submit
-from tests.vm.branch import GATEWAY, OTHER_PORT, Branch, seen_as
-from tests.vm.kernels import install_kernels
-from tests.vm.network import HOST, HQ_HOST
-from tests.vm.traffic import download
-from tests.vm.waiting import wait_for, wait_for_value
+from tests.external.vm.branch import GATEWAY, OTHER_PORT, Branch, seen_as
+from tests.external.vm.kernels import install_kernels
+from tests.external.vm.network import HOST, HQ_HOST
+from tests.external.vm.traffic import download
+from tests.external.vm.waiting import wait_for, wait_for_value
+from tests.system.boxes.test_chains import deploy, submit
 
 FIREWALL = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp", "dst_port": [OTHER_PORT]}]}
 

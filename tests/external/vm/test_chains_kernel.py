@@ -1,7 +1,9 @@
 """The chains' BPF programs, tc filters and packet rings on the release's own kernel."""
 
-from tests.vm.machine import Machine
+from tests.external.vm.machine import Machine
 
 
 def test_flows_and_udp_are_offloaded(machine: Machine) -> None:
-    machine.pytest("tests/nfvportal/agent/test_bpf_ingress.py", "tests/chains/agent/test_kernel_flows.py")
+    machine.pytest(
+        "tests/device/nfvportal/agent/test_bpf_ingress.py", "tests/device/chains/agent/test_kernel_flows.py"
+    )

@@ -5,9 +5,9 @@ import json
 
 from nfvportal.linux.confinement.credentials import USERS
 from nfvportal.sdk import Store
+from tests.external.vm.branch import GATEWAY, Branch
+from tests.external.vm.waiting import wait_for
 from tests.support.store_bed import succeeds
-from tests.vm.branch import GATEWAY, Branch
-from tests.vm.waiting import wait_for
 
 NEIGHBOURS = {"store-1": "10.11.1.21", "store-2": "10.11.1.22"}
 LOG_IN = (

@@ -4,13 +4,13 @@ import contextlib
 import json
 from pathlib import Path
 
-from tests.sites.test_sites_chains import deploy, submit
+from tests.external.vm.branch import GATEWAY, Branch, seen_as
+from tests.external.vm.kernels import install_kernels
+from tests.external.vm.network import HOST, HQ_HOST
+from tests.external.vm.waiting import wait_for, wait_for_value
 from tests.support import prying_nfs
 from tests.support.confined import prying_manifest
-from tests.vm.branch import GATEWAY, Branch, seen_as
-from tests.vm.kernels import install_kernels
-from tests.vm.network import HOST, HQ_HOST
-from tests.vm.waiting import wait_for, wait_for_value
+from tests.system.boxes.test_chains import deploy, submit
 
 AGENT, NFT = "/opt/nfvportal-agent", "/usr/sbin/nft"
 MANIFEST = "/etc/nfvportal/programs/prying.yaml"

@@ -1,7 +1,7 @@
 """The enrolment command on a machine that has nothing but Debian's base system."""
 
-from tests.vm.branch import new_branch
-from tests.vm.images import Image
+from tests.external.vm.branch import new_branch
+from tests.external.vm.images import Image
 
 
 def test_one_command_makes_a_working_gateway(image: Image):

@@ -1,8 +1,8 @@
 """The machines are what the other scenarios take them for."""
 
-from tests.vm.machine import Machine
-from tests.vm.network import PORTAL_NAME
-from tests.vm.waiting import wait_for
+from tests.external.vm.machine import Machine
+from tests.external.vm.network import PORTAL_NAME
+from tests.external.vm.waiting import wait_for
 
 
 def test_the_machine_is_stock_debian(machine: Machine):

@@ -4,12 +4,12 @@ import socket
 
 import pytest
 
-from tests.sites.test_sites_chains import submit
-from tests.vm.branch import GATEWAY, Branch, seen_as
-from tests.vm.kernels import install_kernels
-from tests.vm.network import HOST, HQ_HOST
-from tests.vm.traffic import download
-from tests.vm.waiting import PATIENCE_S, wait_for, wait_for_value
+from tests.external.vm.branch import GATEWAY, Branch, seen_as
+from tests.external.vm.kernels import install_kernels
+from tests.external.vm.network import HOST, HQ_HOST
+from tests.external.vm.traffic import download
+from tests.external.vm.waiting import PATIENCE_S, wait_for, wait_for_value
+from tests.system.boxes.test_chains import submit
 
 SECOND_ADDRESS = "10.11.2.10"
 

@@ -5,12 +5,12 @@ from functools import partial
 
 import pytest
 
+from tests.external.vm.branch import GATEWAY, OTHER_PORT, Branch, black_hole, new_branch, seen_as
+from tests.external.vm.network import HEADQUARTERS, HQ_HOST, PORTAL_NAME, WEB
+from tests.external.vm.test_chains import site_chain
+from tests.external.vm.vlans import Host, host_in_vlan
+from tests.external.vm.waiting import wait_for
 from tests.support import shop
-from tests.vm.branch import GATEWAY, OTHER_PORT, Branch, black_hole, new_branch, seen_as
-from tests.vm.network import HEADQUARTERS, HQ_HOST, PORTAL_NAME, WEB
-from tests.vm.test_chains import site_chain
-from tests.vm.vlans import Host, host_in_vlan
-from tests.vm.waiting import wait_for
 
 UNMANAGED = "[Match]\nName=lan0\n[Link]\nUnmanaged=yes\n"
 

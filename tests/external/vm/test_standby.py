@@ -6,13 +6,13 @@ import time
 from collections.abc import Iterator
 from urllib.parse import urlencode
 
-from tests.support.continuity import exchange, session
-from tests.vm.branch import GATEWAY, OTHER_PORT, PUBLIC, Branch, seen_as
-from tests.vm.namespaces import Namespace
-from tests.vm.network import CABLES, HOST, HQ_HOST, WEB, Network
-from tests.vm.test_chains import site_chain
-from tests.vm.vlans import Host
-from tests.vm.waiting import wait_for, wait_for_value
+from tests.bed.traffic import exchange, session
+from tests.external.vm.branch import GATEWAY, OTHER_PORT, PUBLIC, Branch, seen_as
+from tests.external.vm.namespaces import Namespace
+from tests.external.vm.network import CABLES, HOST, HQ_HOST, WEB, Network
+from tests.external.vm.test_chains import site_chain
+from tests.external.vm.vlans import Host
+from tests.external.vm.waiting import wait_for, wait_for_value
 
 PAGE = f"/wan/gateways/{GATEWAY}/"
 SECOND = f"{GATEWAY}2"

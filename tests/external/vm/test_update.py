@@ -6,14 +6,14 @@ from functools import partial
 
 import pytest
 
-from tests.compatibility.history import release_extract
-from tests.compatibility.stored.test_agents import archive_build
-from tests.support.continuity import exchange, longest_gap_s, probing, repeating, session
-from tests.vm.branch import GATEWAY, new_branch
-from tests.vm.images import Image
-from tests.vm.network import HOST, HQ_HOST, PORTAL_NAME
-from tests.vm.vlans import Host
-from tests.vm.waiting import wait_for
+from tests.bed.traffic import exchange, longest_gap_s, probing, repeating, session
+from tests.external.vm.branch import GATEWAY, new_branch
+from tests.external.vm.images import Image
+from tests.external.vm.network import HOST, HQ_HOST, PORTAL_NAME
+from tests.external.vm.vlans import Host
+from tests.external.vm.waiting import wait_for
+from tests.system.upgrades.test_agents import archive_build
+from tests.unit.compatibility.history import release_extract
 
 RELEASE = "645a898"
 FOLDER = "/opt/nfvportal-agent"

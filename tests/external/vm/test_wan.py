@@ -6,12 +6,12 @@ import os
 import socket
 from ipaddress import ip_address, ip_network
 
+from tests.external.vm.branch import GATEWAY, LINKS, OPEN_PORT, PUBLIC, Branch, black_hole, nft_table, seen_as
+from tests.external.vm.namespaces import Namespace
+from tests.external.vm.network import HEADQUARTERS, HOST, HQ_HOST, NAME_SERVER, WEB
+from tests.external.vm.traffic import download, sent_bytes
+from tests.external.vm.waiting import wait_for, wait_for_value
 from tests.support.lan_router import LanRouter
-from tests.vm.branch import GATEWAY, LINKS, OPEN_PORT, PUBLIC, Branch, black_hole, nft_table, seen_as
-from tests.vm.namespaces import Namespace
-from tests.vm.network import HEADQUARTERS, HOST, HQ_HOST, NAME_SERVER, WEB
-from tests.vm.traffic import download, sent_bytes
-from tests.vm.waiting import wait_for, wait_for_value
 
 BEHIND_ROUTER = "10.50.0.1"
 

@@ -6,16 +6,16 @@ from collections.abc import Iterator
 import pytest
 
 from nfvportal.linux.capabilities import CAPABILITIES
-from tests.vm.images import Image
-from tests.vm.machine import Machine
-from tests.vm.network import new_network
+from tests.external.vm.images import Image
+from tests.external.vm.machine import Machine
+from tests.external.vm.network import new_network
 
 TRY_ALL = "from nfvportal.linux.capabilities import *; import json; print(json.dumps(kernel_capabilities().result()))"
 STATE = "ls /sys/class/net; nft list ruleset; tc qdisc show; ip nexthop; ip mptcp endpoint"
 LIMIT_S = 1800
 # One needs Linux 6.12, and the others depend on no kernel.
 SELECTED = "not (black_hole or any_answer or dns_tells)"
-# Scenario -> its files in tests/wan/agent.
+# Scenario -> its files in tests/device/wan/agent.
 SCENARIOS = {
     "tcp_proxy": (
         "test_proxy_download.py",
@@ -45,7 +45,7 @@ def test_the_kernel_has_every_capability_and_trying_leaves_no_trace(stock: Machi
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_in_namespaces(stock: Machine, scenario: str):
-    files = (f"tests/wan/agent/{name}" for name in SCENARIOS[scenario])
+    files = (f"tests/device/wan/agent/{name}" for name in SCENARIOS[scenario])
     stock.pytest("-k", SELECTED, *files, timeout_s=LIMIT_S)
 
 

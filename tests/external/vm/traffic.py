@@ -6,9 +6,9 @@ import threading
 from collections.abc import Iterator
 from typing import Final
 
-from tests.vm.namespaces import Namespace
-from tests.vm.network import HQ_HOST, Network
-from tests.vm.waiting import PATIENCE_S
+from tests.external.vm.namespaces import Namespace
+from tests.external.vm.network import HQ_HOST, Network
+from tests.external.vm.waiting import PATIENCE_S
 
 BLOCK: Final = bytes(1 << 16)
 

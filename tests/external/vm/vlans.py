@@ -10,8 +10,8 @@ import threading
 from collections.abc import Iterator
 from typing import Final
 
-from tests.vm.namespaces import Namespace
-from tests.vm.network import Network
+from tests.external.vm.namespaces import Namespace
+from tests.external.vm.network import Network
 
 TUNSETIFF, TAP_WITHOUT_HEADER = 0x400454CA, 0x1002
 ADDRESSES_BYTES: Final = 12

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from html import unescape
 from typing import Any, Final
 
-from tests.sites.network import PREFIX, inside, ip, run, shop_wire, unplugged, wire
-from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic, with_numba
-from tests.sites.test_sites_chains import BOX, enrol, on, submit
+from tests.bed.agents import TRAFFIC, SiteOperator, traffic, with_numba
+from tests.bed.network import PREFIX, inside, ip, run, shop_wire, unplugged, wire
 from tests.support.waiting import wait_until
+from tests.system.boxes.test_chains import BOX, enrol, on, submit
 
 SITE: Final = "shop40"
 CLIENT, WEB, FABRIC = f"{SITE}-client", f"{SITE}-web", f"{SITE}-fabric"

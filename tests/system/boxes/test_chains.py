@@ -13,11 +13,11 @@ from urllib.parse import urlencode
 import pytest
 
 from apps.wan.engine.pair_verdict import WORKING
-from tests.sites.held_connections import held_connections
-from tests.sites.network import box_wire, dropped, inside, run, shop_wire
-from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic, with_numba
+from tests.bed.agents import TRAFFIC, SiteOperator, traffic, with_numba
+from tests.bed.network import box_wire, dropped, inside, run, shop_wire
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
+from tests.system.boxes.held_connections import held_connections
 
 WEB, VIP, HEADQUARTERS = "198.51.100.10", "192.0.2.80", "10.20.0.10"
 OPEN, CLOSED = "8080", "8023"

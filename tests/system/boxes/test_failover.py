@@ -1,8 +1,8 @@
 """A chain moves between two servers with real agents, and passes nothing uninspected meanwhile."""
 
-from tests.sites.server_pair import ALLOWED, CLIENT, DENIED, ServerPair, received_count, sending
-from tests.sites.site_operator import wait_answered
+from tests.bed.agents import wait_answered
 from tests.support.waiting import wait_until
+from tests.system.boxes.server_pair import ALLOWED, CLIENT, DENIED, ServerPair, received_count, sending
 
 NFS = {"firewall": {"default": "allow", "rules": [{"action": "deny", "dst": f"{DENIED}/32"}]}, "monitor": {}}
 

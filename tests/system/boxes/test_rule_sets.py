@@ -13,12 +13,12 @@ from django.core.files.uploadedfile import SimpleUploadedFile
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
 from nfvportal.linux.syscalls import inside_network
-from tests.sites.network import PREFIX, shop_wire, unplugged
-from tests.sites.test_sites_chains import BOX, enrol, submit, wait_ready
-from tests.sites.test_sites_chains_packages import restart_agent, rows_with
+from tests.bed.network import PREFIX, shop_wire, unplugged
 from tests.support.examples import repetitions
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import wait_until
+from tests.system.boxes.test_chains import BOX, enrol, submit, wait_ready
+from tests.system.sites.test_nf_packages import restart_agent, rows_with
 
 NAME, WEB = "shop31", ("10.1.0.20", 7000)
 COUNT, INVALID = repetitions(3000, long=45_000), 100

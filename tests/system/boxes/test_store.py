@@ -10,14 +10,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 
 from nfvportal.sdk import Store
-from tests.sites.network import PREFIX, run, shop_wire
-from tests.sites.site_operator import TRAFFIC
-from tests.sites.test_sites_chains import BOX, OPEN, seen_as, submit, wait_ready
-from tests.sites.test_sites_chains_packages import rows_with, variables
+from tests import CHECKOUT
+from tests.bed.agents import TRAFFIC
+from tests.bed.network import PREFIX, run, shop_wire
 from tests.support.nf_packages import Environment
 from tests.support.store_bed import ETCD, succeeds
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import CHECKOUT
+from tests.system.boxes.test_chains import BOX, OPEN, seen_as, submit, wait_ready
+from tests.system.sites.test_nf_packages import rows_with, variables
 
 SITES, BACKENDS = {"fw1": 61, "fw2": 62, "fw3": 63}, ("etcd", "raft")
 

@@ -3,11 +3,11 @@
 import os
 import random
 
-from tests.sites.network import PREFIX, run, shop_wire
-from tests.sites.test_sites_chains import BOX, enrol, on, submit, wait_ready
+from tests.bed.network import PREFIX, run, shop_wire
 from tests.support.examples import repetitions
 from tests.support.split_marker import PARAMS, Hosts, needs_suricata
 from tests.support.waiting import wait_until
+from tests.system.boxes.test_chains import BOX, enrol, on, submit, wait_ready
 
 NAME, COUNT = "shop30", repetitions(4, long=50)
 

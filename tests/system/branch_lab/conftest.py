@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser
 
-from tests.browser.conftest import add_users
-from tests.support.whole_portal import PATIENCE, WholePortal, whole_portal
+from tests.bed.portal import PATIENCE, WholePortal, whole_portal
+from tests.system.pages.conftest import add_users
 
 
 def pytest_itemcollected(item):

@@ -2,7 +2,7 @@
 
 from playwright.sync_api import Page, expect
 
-from tests.browser.watch import WatchedPage
+from tests.bed.pages import WatchedPage
 
 
 def test_a_device_is_found_and_tells_what_it_does(admin_page: Page, watched: WatchedPage) -> None:

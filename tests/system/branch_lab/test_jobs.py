@@ -5,8 +5,8 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.watch import WatchedPage
-from tests.support.whole_portal import WholePortal
+from tests.bed.pages import WatchedPage
+from tests.bed.portal import WholePortal
 
 # A fault that clears itself is a job; it is started as a script would, with the page's session.
 START = """

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.crash.operator import Operator
+from tests.bed.branch_lab import Operator
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 

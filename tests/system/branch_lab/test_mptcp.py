@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from tests.bed.portal import WholePortal, whole_portal
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.support.whole_portal import WholePortal, whole_portal
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timed]
 HOST, SERVER = "branch-host", "10.2.0.10"

@@ -10,9 +10,9 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from nfvportal.lab.client import LabClient
-from tests.browser.watch import WatchedPage, press_until_focused, watched_page
+from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.portal import WholePortal
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal
 
 # Connections to the demo traffic's receiver, one after the other, for the time of a test; a reset ends them.
 TALK = """

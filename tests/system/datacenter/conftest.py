@@ -5,10 +5,10 @@ from collections.abc import Iterator
 import pytest
 
 from nfvportal.lab.client import LabClient
-from tests.browser.conftest import add_users, admin_page, browser, watched
+from tests.bed.portal import WholePortal, whole_portal
 from tests.support.chain_operator import ChainOperator
 from tests.support.rack import loops_ensure
-from tests.support.whole_portal import WholePortal, whole_portal
+from tests.system.pages.conftest import add_users, admin_page, browser, watched
 
 __all__ = ["admin_page", "browser", "watched"]
 

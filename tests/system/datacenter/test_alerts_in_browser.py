@@ -7,11 +7,11 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from nfvportal.lab.client import LabClient
-from tests.browser.test_chains import call
-from tests.browser.test_pages import assert_all_looks
-from tests.browser.watch import WatchedPage
+from tests.bed.pages import WatchedPage
+from tests.bed.portal import WholePortal
 from tests.support.chain_operator import ChainOperator
-from tests.support.whole_portal import WholePortal
+from tests.system.pages.test_chains import call
+from tests.system.pages.test_pages import assert_all_looks
 
 GENERATOR, SINK = "10.9.0.10", "10.9.0.20"
 MARKUP = "<b>marker</b>"

@@ -1,6 +1,6 @@
 """A chain on real servers, by the browser alone: drawn, planned, applied, watched, traced, re-planned, rolled back.
 
-What is done to the live chain is done with the keyboard; ``tests/browser/test_chains.py`` draws with it.
+What is done to the live chain is done with the keyboard; ``tests/system/pages/test_chains.py`` draws with it.
 """
 
 import re
@@ -11,11 +11,11 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from nfvportal.lab.client import LabClient
-from tests.browser.conftest import USER_PASSWORD
-from tests.browser.test_chains import DRAWN, call, drawn
-from tests.browser.test_pages import assert_fits_and_reads
-from tests.browser.watch import WatchedPage, press_until_focused, watched_page
-from tests.support.whole_portal import WholePortal
+from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.portal import WholePortal
+from tests.system.pages.conftest import USER_PASSWORD
+from tests.system.pages.test_chains import DRAWN, call, drawn
+from tests.system.pages.test_pages import assert_fits_and_reads
 
 SETTINGS = {
     "firewall": '{"default": "allow"}',

@@ -15,10 +15,10 @@ from typing import Any
 import pytest
 
 from nfvportal.lab.client import LabClient
+from tests.bed.portal import WholePortal
 from tests.support.chain_operator import ChainOperator
 from tests.support.rack import nf_pids
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal
 
 TRAFFIC_MAX_S = 240.0
 # 100 packets a second of 300 bytes with their numbers, until the file in argv[1] is there; then some that say "end".

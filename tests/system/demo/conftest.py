@@ -3,9 +3,9 @@
 import pytest
 
 from nfvportal.supervise.portal import PortalOptions
+from tests.bed.portal import whole_portal
 from tests.support.live_demo import LIVE, live_apps
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import whole_portal
 
 
 def pytest_itemcollected(item):

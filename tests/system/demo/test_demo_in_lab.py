@@ -16,11 +16,11 @@ from apps.chains.seeds import HYBRID, SURICATAS
 from apps.chains.services.split_demo import has_suricata
 from nfvportal.manual.pages import DOCS_DIR
 from nfvportal.supervise.check import RoundTrip
-from tests.browser.watch import watched_page
+from tests.bed.pages import watched_page
+from tests.bed.portal import WholePortal
 from tests.support.chromium import MISSING, chromium, chromium_path
 from tests.support.live_demo import LIVE, alarms_opened, chains_pps, wan_bps
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal
 
 # Well above the trickle's bursts and well below the full rate.
 HEAVY_BPS, HEAVY_PPS = 5_000_000, 50

@@ -6,9 +6,9 @@ On a busy machine 30 ms without CPU time is a failover too, so the test follows 
 from typing import Any
 
 from nfvportal.agent.desired import DesiredStore
-from tests.crash.operator import Operator
+from tests.bed.branch_lab import Operator
+from tests.device.wan.agent.branch import GATEWAYS, Branch, Pings
 from tests.support.waiting import wait_until
-from tests.wan.agent.branch import GATEWAYS, Branch, Pings
 
 SUBNET = 1
 SHIPPED_DETECTION = """

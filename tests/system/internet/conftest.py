@@ -6,10 +6,10 @@ import sys
 import pytest
 
 from nfvportal.lab.launch import LabForbidden
-from tests.internet.network import make_internet
-from tests.sites.conftest import pytest_itemcollected, pytest_runtest_makereport  # noqa: F401  # hooks
-from tests.sites.network import LANS
-from tests.sites.site_operator import TRAFFIC, SiteOperator, entered_sites, with_numba
+from tests.bed.agents import TRAFFIC, SiteOperator, entered_sites, with_numba
+from tests.bed.internet import make_internet
+from tests.bed.network import LANS
+from tests.system.sites.conftest import pytest_itemcollected, pytest_runtest_makereport  # noqa: F401  # hooks
 
 
 class InternetOperator(SiteOperator):

@@ -3,10 +3,10 @@
 import json
 from contextlib import ExitStack, contextmanager
 
-from tests.internet.network import HOSTS
-from tests.internet.test_site_routing import lan_router
-from tests.sites.test_sites_chains import deploy, submit, wait_ready
+from tests.bed.internet import HOSTS
 from tests.support.waiting import wait_until
+from tests.system.boxes.test_chains import deploy, submit, wait_ready
+from tests.system.internet.test_site_routing import lan_router
 
 GATEWAY, SLICE_HOST, BEHIND_ROUTER = "b1-gw", "10.20.0.11", "10.50.0.1"
 SOURCES = (HOSTS["b1"], "10.11.2.10")

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from nfvportal.linux.syscalls import CLONE_NEWNET
-from tests.internet.network import HOSTS, PUBLIC, WEB, nft
-from tests.sites.network import PREFIX
+from tests.bed.internet import HOSTS, PUBLIC, WEB, nft
+from tests.bed.network import PREFIX
 
 KINDS = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 FORWARDED_PORT = 8600

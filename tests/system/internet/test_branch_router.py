@@ -8,7 +8,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.internet.network import (
+from tests.bed.agents import traffic, wait_answered
+from tests.bed.internet import (
     BEHIND_NAT,
     HEADQUARTERS,
     HOSTS,
@@ -20,10 +21,9 @@ from tests.internet.network import (
     renumber,
     second_provider_route,
 )
-from tests.internet.observed import socket_of
-from tests.sites.network import PORTAL_ADDRESS, PREFIX, inside, ip, run
-from tests.sites.site_operator import traffic, wait_answered
+from tests.bed.network import PORTAL_ADDRESS, PREFIX, inside, ip, run
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.internet.observed import socket_of
 
 pytestmark = pytest.mark.lab
 

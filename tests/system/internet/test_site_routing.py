@@ -8,8 +8,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from tests.internet.network import HOSTS, PUBLIC, WEB, black_hole
-from tests.sites.network import inside, ip, run
+from tests.bed.internet import HOSTS, PUBLIC, WEB, black_hole
+from tests.bed.network import inside, ip, run
 from tests.support.lan_router import LanRouter, needs_bird
 from tests.support.waiting import wait_until
 

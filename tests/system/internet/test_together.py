@@ -10,8 +10,13 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.internet import observed
-from tests.internet.features import (
+from tests.bed.internet import HEADQUARTERS, HOSTS, PUBLIC, WEB
+from tests.bed.network import ip
+from tests.support.examples import repetitions
+from tests.support.lan_router import needs_bird
+from tests.support.waiting import wait_until
+from tests.system.internet import observed
+from tests.system.internet.features import (
     BEHIND_ROUTER,
     CLOSED,
     DENIED,
@@ -25,12 +30,7 @@ from tests.internet.features import (
     VOICE,
     Features,
 )
-from tests.internet.network import HEADQUARTERS, HOSTS, PUBLIC, WEB
-from tests.internet.observed import SOURCE_PORTS, Packet
-from tests.sites.network import ip
-from tests.support.examples import repetitions
-from tests.support.lan_router import needs_bird
-from tests.support.waiting import wait_until
+from tests.system.internet.observed import SOURCE_PORTS, Packet
 
 pytestmark = [pytest.mark.lab, needs_bird]
 SEED = int(os.environ.get("NFV_TEST_SEED", "1"))

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.package.installation import CHECKOUT, Installation, locked_versions, uv
+from tests import CHECKOUT
+from tests.system.package.installation import Installation, locked_versions, uv
 
 
 def pytest_itemcollected(item):

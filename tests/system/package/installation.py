@@ -15,10 +15,10 @@ from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.setup import clean_environment
 from nfvportal.supervise.tether import tether
+from tests import CHECKOUT
+from tests.bed.portal import OWN_NAMES, PASSWORD
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import OWN_NAMES, PASSWORD
 
-CHECKOUT = Path(__file__).resolve().parents[2]
 UV = Path(sys.executable).with_name("uv")
 
 

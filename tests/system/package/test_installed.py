@@ -12,9 +12,10 @@ import psycopg2
 import pytest
 
 from nfvportal import __version__
-from tests.package.installation import CHECKOUT, Installation, locked_versions, run, uv
+from tests import CHECKOUT
 from tests.support.form_pages import FormPage
 from tests.support.waiting import wait_until
+from tests.system.package.installation import Installation, locked_versions, run, uv
 
 CAPTURE = Path(__file__).with_name("split-2-subflows.pcap")
 PLUGIN = {"NFV_APPS": "diskwatch", "DISKWATCH_INTERVAL_S": "0.5"}

@@ -9,8 +9,8 @@ import urllib.request
 import pytest
 
 from nfvportal.supervise.postgres import binaries_find
-from tests.package.installation import run
 from tests.support.waiting import wait_until
+from tests.system.package.installation import run
 
 # Makes the system's directories private, hides systemd, and lets the user nfvportal reach the test's servers.
 SANDBOX = """

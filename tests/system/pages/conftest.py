@@ -7,9 +7,9 @@ import pytest
 from django.contrib.staticfiles import finders
 from playwright.sync_api import Browser, Page, Route
 
-from tests.browser.watch import WatchedPage, watched_page
+from tests.bed.pages import WatchedPage, watched_page
+from tests.bed.portal import WholePortal, whole_portal
 from tests.support.chromium import MISSING, chromium, chromium_path
-from tests.support.whole_portal import WholePortal, whole_portal
 
 
 def pytest_itemcollected(item):

@@ -5,9 +5,9 @@ from urllib.parse import urlsplit
 
 from playwright.sync_api import Page, Route, expect
 
-from tests.browser.test_pages import assert_all_looks
-from tests.browser.watch import WatchedPage
-from tests.support.whole_portal import WholePortal
+from tests.bed.pages import WatchedPage
+from tests.bed.portal import WholePortal
+from tests.system.pages.test_pages import assert_all_looks
 
 REPORT = """
 from datetime import timedelta

@@ -6,10 +6,10 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Dialog, Locator, Page, expect
 
-from tests.browser.conftest import USER_PASSWORD
-from tests.browser.test_pages import assert_all_looks
-from tests.browser.watch import WatchedPage, press_until_focused, watched_page
-from tests.support.whole_portal import WholePortal
+from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.portal import WholePortal
+from tests.system.pages.conftest import USER_PASSWORD
+from tests.system.pages.test_pages import assert_all_looks
 
 API = "/api/v1/chains/"
 DRAWN = ["vpn", "monitor", "firewall", "load_balancer"]

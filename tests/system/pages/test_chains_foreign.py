@@ -5,8 +5,8 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.test_chains import call, cards, chain_delete
-from tests.browser.watch import WatchedPage
+from tests.bed.pages import WatchedPage
+from tests.system.pages.test_chains import call, cards, chain_delete
 
 NAME = "kernel-firewall"
 

@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterator
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.browser.conftest import USER_PASSWORD
-from tests.browser.test_chains import chain
-from tests.browser.test_pages import assert_fits_and_reads
-from tests.browser.watch import WatchedPage, watched_page
-from tests.support.whole_portal import WholePortal
+from tests.bed.pages import WatchedPage, watched_page
+from tests.bed.portal import WholePortal
+from tests.system.pages.conftest import USER_PASSWORD
+from tests.system.pages.test_chains import chain
+from tests.system.pages.test_pages import assert_fits_and_reads
 
 __all__ = ["chain"]  # the fixture
 

@@ -2,7 +2,7 @@
 
 from playwright.sync_api import Page, expect
 
-from tests.support.whole_portal import WholePortal
+from tests.bed.portal import WholePortal
 
 RULES = b"alert ip any any -> any any (sid:1;)\nalert ip any any -> any any (lua:a.lua; sid:2;)\n"
 ALERT = """

@@ -5,8 +5,8 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from tests.browser.conftest import USER_PASSWORD
-from tests.browser.test_pages import assert_all_looks
+from tests.system.pages.conftest import USER_PASSWORD
+from tests.system.pages.test_pages import assert_all_looks
 
 SETUP = f"""
 from django.contrib.auth.models import Group, User

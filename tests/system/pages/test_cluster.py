@@ -9,11 +9,11 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 from playwright.sync_api import Error as PlaywrightError
 
-from tests.browser.test_pages import assert_all_looks, assert_fits_and_reads, look
-from tests.browser.watch import WatchedPage, press_until_focused, watched_page
+from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.portal import whole_portal
 from tests.support.etcd import etcd_run
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import whole_portal
+from tests.system.pages.test_pages import assert_all_looks, assert_fits_and_reads, look
 
 ENTER = """async (endpoint) => {
   const { call } = await import("/static/js/rest.js");

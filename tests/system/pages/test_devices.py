@@ -2,7 +2,7 @@
 
 from playwright.sync_api import Page, expect
 
-from tests.browser.watch import WatchedPage
+from tests.bed.pages import WatchedPage
 
 ENTER = """async ([name, site]) => {
   const { call } = await import("/static/js/rest.js");

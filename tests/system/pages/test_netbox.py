@@ -2,8 +2,8 @@
 
 from playwright.sync_api import expect
 
-from tests.nfvportal.netbox.mock import V2_TOKEN, NetBox, two_sites
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.netbox.mock import V2_TOKEN, NetBox, two_sites
 
 
 def test_source_is_added_previewed_and_scheduled(admin_page, portal):

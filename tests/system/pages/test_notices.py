@@ -2,7 +2,7 @@
 
 from playwright.sync_api import Page, expect
 
-from tests.browser.watch import WatchedPage
+from tests.bed.pages import WatchedPage
 from tests.support.receivers import Mailbox
 from tests.support.receivers import mailbox as mailbox
 

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, expect
 
-from tests.browser.conftest import USER_PASSWORD
-from tests.browser.test_pages import assert_all_looks, look
-from tests.browser.watch import WatchedPage, press_until_focused, watched_page
-from tests.support.whole_portal import WholePortal
+from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.portal import WholePortal
+from tests.system.pages.conftest import USER_PASSWORD
+from tests.system.pages.test_pages import assert_all_looks, look
 
 SCENE = "from tests.support.nights import *; "
 OVERLAPPING_LABELS = """() => {

@@ -5,10 +5,10 @@ from typing import Any
 
 from playwright.sync_api import Browser, Page, expect
 
-from tests.browser.conftest import USER_PASSWORD
-from tests.browser.watch import LIGHTEST, WatchedPage, watched_page
+from tests.bed.pages import LIGHTEST, WatchedPage, watched_page
+from tests.bed.portal import WholePortal
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import WholePortal
+from tests.system.pages.conftest import USER_PASSWORD
 
 CONTRAST = (Path(__file__).parent / "contrast.js").read_text()
 LIVE_PAGES = {

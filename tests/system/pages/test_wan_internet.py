@@ -2,7 +2,7 @@
 
 from playwright.sync_api import Page, expect
 
-from tests.support.whole_portal import WholePortal
+from tests.bed.portal import WholePortal
 
 SETUP = """
 import time

@@ -2,11 +2,11 @@
 
 from playwright.sync_api import Page, expect
 
-from tests.support.whole_portal import WholePortal
+from tests.bed.portal import WholePortal
 
 SETUP = """
 from tests.support.interfaces import act
-from tests.wan.reservations import confirm_reservations
+from tests.unit.wan.reservations import confirm_reservations
 for name, bps in (("robots", 2_000_000), ("video", 25_000_000)):
     act("wan.reserve", name=name, pair="branch-hq", links=["fiber", "dsl"], matches=[{}], up_bps=bps, down_bps=bps)
 confirm_reservations(31, link="dsl", granted_bps=2_000_000, rate_bps=1_500_000)

@@ -1,4 +1,4 @@
-"""The shop of ``docs/wan/guide.md``, built with the portal's forms on the simulated Internet of ``tests/internet``.
+"""The shop of ``docs/wan/guide.md``, built with the portal's forms on the simulated Internet of ``tests/system/internet``.
 
 Its gateway is ``b1-gw``, whose LAN ports have no addresses. This kernel may lack VLANs, so each network has a port.
 ``b2`` is another branch, and ``dc`` the second headquarters.
@@ -7,12 +7,12 @@ Its gateway is ``b1-gw``, whose LAN ports have no addresses. This kernel may lac
 import pytest
 
 from nfvportal.lab.launch import LabForbidden
-from tests.internet.conftest import InternetOperator
-from tests.internet.network import attach, make_internet
-from tests.sites.conftest import pytest_itemcollected, pytest_runtest_makereport  # noqa: F401  # hooks
-from tests.sites.network import PREFIX, inside, ip, run, wire
-from tests.sites.site_operator import entered_sites, with_numba
+from tests.bed.agents import entered_sites, with_numba
+from tests.bed.internet import attach, make_internet
+from tests.bed.network import PREFIX, inside, ip, run, wire
 from tests.support.waiting import wait_until
+from tests.system.internet.conftest import InternetOperator
+from tests.system.sites.conftest import pytest_itemcollected, pytest_runtest_makereport  # noqa: F401  # hooks
 
 BACKUP = "203.0.113.6"
 # Arguments of env: in the checkout, Python would import that instead of the archive.

@@ -5,13 +5,13 @@ from contextlib import ExitStack, suppress
 
 import pytest
 
-from tests.internet.network import HOSTS, WEB, black_hole
-from tests.shop.test_shop import SHOP
-from tests.sites.network import ip
-from tests.support.continuity import exchange, session
+from tests.bed.internet import HOSTS, WEB, black_hole
+from tests.bed.network import ip
+from tests.bed.traffic import exchange, session
 from tests.support.form_pages import FormPage
 from tests.support.shop import seen_as
 from tests.support.waiting import wait_until
+from tests.system.shop.test_shop import SHOP
 
 pytestmark = pytest.mark.lab
 PAGES, TILL = "/wan/gateways/b1-gw", "10.11.40.9"

@@ -13,12 +13,12 @@ from apps.wan.engine.traffic_classes import SWITCHES
 from apps.wan.models import LanNetwork, SitePair
 from apps.wan.models.lan import LanSettings, PortForward, ZonePolicy
 from nfvportal.inventory.models import TUNNEL_PORTS, Link
-from tests.internet.network import HOSTS, WEB
-from tests.shop.test_shop import OTHER_BRANCH, SHOP
-from tests.sites.network import PORTAL_ADDRESS, ip
+from tests.bed.internet import HOSTS, WEB
+from tests.bed.network import PORTAL_ADDRESS, ip
 from tests.support.examples import repetitions
 from tests.support.shop import seen_as
 from tests.support.waiting import wait_until
+from tests.system.shop.test_shop import OTHER_BRANCH, SHOP
 
 pytestmark = pytest.mark.lab
 GATEWAY, ALL, PORTAL = "b2-gw", "0.0.0.0/0", f"{PORTAL_ADDRESS}/32"

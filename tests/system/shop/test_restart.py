@@ -6,11 +6,11 @@ from functools import partial
 
 import pytest
 
-from tests.internet.network import HOSTS, WEB
-from tests.shop.test_shop import OTHER_BRANCH, SHOP
-from tests.sites.network import inside, run
-from tests.support.continuity import exchange, longest_gap_s, probing, repeating, session
+from tests.bed.internet import HOSTS, WEB
+from tests.bed.network import inside, run
+from tests.bed.traffic import exchange, longest_gap_s, probing, repeating, session
 from tests.support.waiting import wait_until
+from tests.system.shop.test_shop import OTHER_BRANCH, SHOP
 
 pytestmark = pytest.mark.lab
 ENDS = OTHER_BRANCH, SHOP.headquarters_host, HOSTS["hq"]

@@ -9,15 +9,15 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from tests.internet.network import HEADQUARTERS, HOSTS, PUBLIC, WEB, black_hole
-from tests.internet.observed import socket_of
-from tests.shop.conftest import BACKUP
-from tests.sites.network import dropped, inside, ip, run
+from tests.bed.internet import HEADQUARTERS, HOSTS, PUBLIC, WEB, black_hole
+from tests.bed.network import dropped, inside, ip, run
 from tests.support import shop
 from tests.support.lan_clients import name_server
 from tests.support.lan_router import LanRouter, needs_bird
 from tests.support.shop import CAMERA, CAMERA_PORT, PUBLIC_PORT, Shop, seen_as
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.internet.observed import socket_of
+from tests.system.shop.conftest import BACKUP
 
 pytestmark = pytest.mark.lab
 

@@ -5,7 +5,7 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from nfvportal.lab.launch import LabForbidden
-from tests.sites.site_operator import SiteOperator, entered_sites
+from tests.bed.agents import SiteOperator, entered_sites
 
 
 def pytest_itemcollected(item):

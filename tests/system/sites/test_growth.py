@@ -6,8 +6,8 @@ from functools import partial
 import pytest
 
 from apps.wan.engine.pair_verdict import WORKING
-from tests.sites.network import cut_off, dropped, inside, run
-from tests.sites.site_operator import TRAFFIC, SiteOperator, traffic, wait_answered
+from tests.bed.agents import TRAFFIC, SiteOperator, traffic, wait_answered
+from tests.bed.network import cut_off, dropped, inside, run
 from tests.support.examples import repetitions
 from tests.support.waiting import PATIENCE_S, wait_until
 

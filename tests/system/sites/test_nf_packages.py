@@ -15,14 +15,14 @@ from playwright.sync_api import expect
 
 from apps.wan.engine.pair_verdict import WORKING
 from nfvportal.plane.jit.directory import cache_directory
-from tests.browser.watch import watched_page
-from tests.sites.network import PREFIX, inside, run, shop_wire, unplugged
-from tests.sites.site_operator import TRAFFIC
-from tests.sites.test_sites_chains import BOX, CLOSED, OPEN, deploy, seen_as, submit, wait_ready
+from tests import CHECKOUT
+from tests.bed.agents import TRAFFIC
+from tests.bed.network import PREFIX, inside, run, shop_wire, unplugged
+from tests.bed.pages import watched_page
 from tests.support.chromium import chromium, chromium_path
 from tests.support.nf_packages import BROKEN, FAULTY, Environment, write_distribution
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import CHECKOUT
+from tests.system.boxes.test_chains import BOX, CLOSED, OPEN, deploy, seen_as, submit, wait_ready
 
 DEVICE, LINK = "edge", "b2-dsl"
 

@@ -10,11 +10,11 @@ import pytest
 from apps.mptcp import engine
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.plane.jit.builds import is_ready
-from tests.crash.servers.network import Processes, private_network
-from tests.crash.servers.portal import TwoServers
 from tests.support.rack import loops_ensure
 from tests.support.receivers import Listener
 from tests.support.waiting import wait_until
+from tests.system.two_servers.network import Processes, private_network
+from tests.system.two_servers.servers import TwoServers
 
 
 @pytest.fixture(scope="package")

@@ -27,10 +27,11 @@ from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import postgres_plan
 from nfvportal.supervise.tether import tether
 from nfvportal.supervise.valkey import valkey_answers, valkey_argv, valkey_find
+from tests import CHECKOUT
+from tests.bed.portal import OWN_NAMES
 from tests.support.services import POSTGRES_TEST_SETTINGS
 from tests.support.template import tables_copy
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import CHECKOUT, OWN_NAMES
 
 CORE = "10.255.8.1"
 URL = f"http://{CORE}:8080/"

@@ -13,14 +13,14 @@ from celery import Celery
 from prometheus_client.parser import text_string_to_metric_families
 
 from nfvportal.workers.scheduler import LEASE_KEY
-from tests.crash.servers import network
-from tests.crash.servers.network import CORE, DATABASE_URL, PORT, URL, VALKEY_URL, Processes, Server
+from tests.bed.portal import PASSWORD, PATIENCE
 from tests.support.chain_operator import ChainOperator
 from tests.support.commands import Commands
 from tests.support.journal import journal_of
 from tests.support.receivers import Listener
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import PASSWORD, PATIENCE
+from tests.system.two_servers import network
+from tests.system.two_servers.network import CORE, DATABASE_URL, PORT, URL, VALKEY_URL, Processes, Server
 
 
 class TwoServers:

@@ -8,9 +8,9 @@ from itertools import product
 
 import pytest
 
-from tests.crash.servers.activities import apply, failover, notification, upload
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
+from tests.system.two_servers.activities import apply, failover, notification, upload
 
 # A failover and a notification cannot share the webhook's receiver.
 CASES = [

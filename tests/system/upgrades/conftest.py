@@ -4,7 +4,7 @@ from functools import cache
 
 import pytest
 
-from tests.compatibility.stored.installation import Installation
+from tests.system.upgrades.installation import Installation
 
 
 def pytest_itemcollected(item):

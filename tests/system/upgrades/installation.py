@@ -17,7 +17,7 @@ from django.test import override_settings
 
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import binaries_find
-from tests.compatibility.history import CHECKOUT
+from tests import CHECKOUT
 
 HERE = Path(__file__).resolve().parent
 RELEASES = ("a82d4e8", "8486d07", "645a898", "5dd0176")

@@ -1,4 +1,4 @@
-"""Record the stored data of a release: ``python -m tests.compatibility.stored.make RELEASE``.
+"""Record the stored data of a release: ``python -m tests.system.upgrades.make RELEASE``.
 
 The release is checked out from git history and runs its own ``up --check`` on the lab, which leaves real agent state
 and a real failover. ``populate.py`` then adds rows to every app. The result, ``RELEASE.tar.gz``, holds:
@@ -20,8 +20,8 @@ import tempfile
 from pathlib import Path
 
 from nfvportal.supervise.postgres import binaries_find
-from tests.compatibility.history import release_extract
 from tests.support.services import Servers
+from tests.unit.compatibility.history import release_extract
 
 HERE = Path(__file__).resolve().parent
 STATE_FILES = ("secrets.json", "pg/PG_VERSION", "agents/*/token", "agents/*/desired.json", "captures/*")

@@ -251,9 +251,9 @@ def add_slices_and_automation(client, user):
     """Add a slice with its reservation, a drained link, and a rule that has run."""
     from apps.slices.models import Slice
     from nfvportal.inventory.desired_states import devices_reconcile
-    from tests.slices.network import advance, request, settle
     from tests.support.automation import deliver, publish, rule_make
     from tests.support.interfaces import act
+    from tests.unit.slices.network import advance, request, settle
 
     measure_links()
     post_json(client, "slices/slices/", request(1, mbps=5))

@@ -16,7 +16,7 @@ from apps.wan.services.samples import hours_roll_up
 from apps.wan.services.standbys import standby_add
 from nfvportal.config.services import config_apply
 from nfvportal.inventory.models import Device
-from tests.wan.branches import device_make
+from tests.unit.wan.branches import device_make
 
 GATEWAY = {"gateway": "plant-gw"}
 LAN = {

@@ -19,10 +19,10 @@ from nfvportal.jobs.runner import run_job
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.supervise.tether import tether
-from tests.compatibility.history import has_release, release_extract
-from tests.compatibility.stored.in_namespace import PORT
-from tests.compatibility.stored.installation import HERE, WITH_BACKUPS
 from tests.support.web import eventually, in_database, web_serve
+from tests.system.upgrades.in_namespace import PORT
+from tests.system.upgrades.installation import HERE, WITH_BACKUPS
+from tests.unit.compatibility.history import has_release, release_extract
 
 pytestmark = pytest.mark.lab
 ARCHIVE = """

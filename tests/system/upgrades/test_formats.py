@@ -16,8 +16,8 @@ from apps.cluster.engine.raft.protocol import Entry, Persist
 from nfvportal.config.bundle import bundle_read
 from nfvportal.config.services import config_apply, config_export
 from nfvportal.inputs.documents import read_document
-from tests.compatibility.stored.installation import HERE, WITH_CONFIGURATION
-from tests.compatibility.stored.test_upgrade import differences
+from tests.system.upgrades.installation import HERE, WITH_CONFIGURATION
+from tests.system.upgrades.test_upgrade import differences
 
 pytestmark = pytest.mark.parametrize("release", WITH_CONFIGURATION)
 

@@ -31,8 +31,8 @@ from nfvportal.netbox.models import Source
 from nfvportal.notices.models import Recipient
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.postgres import binaries_find, binaries_major
-from tests.compatibility.stored.installation import HERE, RELEASES, WITH_BACKUPS
 from tests.support.chains import deployed
+from tests.system.upgrades.installation import HERE, RELEASES, WITH_BACKUPS
 
 every_release = pytest.mark.parametrize("release", RELEASES)
 first_release = pytest.mark.parametrize("release", ["a82d4e8"])

@@ -3,16 +3,15 @@
 import platform
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from apps.mptcp.agent.sensor import Sensor
 from apps.mptcp.engine import KERNEL_SET
 from nfvportal.plane.jit.builds import wait_until_ready
-from tests.mptcp.agent.test_sensor import Context
+from tests import CHECKOUT
+from tests.device.mptcp.agent.test_sensor import Context
 
-ROOT = Path(__file__).resolve().parents[2]
 LARGE = {"numpy", "numba", "llvmlite.binding", "hyperscan", "highspy"}
 LINKER = set() if platform.machine() == "x86_64" else {"llvmlite.binding"}
 ALL_ROLES = """
@@ -47,7 +46,9 @@ print(before, resident())
 
 
 def printed(code: str) -> list[str]:
-    done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", code], cwd=CHECKOUT, capture_output=True, text=True, check=False
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout.split()
 

@@ -5,15 +5,14 @@ import importlib
 import json
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
+from tests import CHECKOUT
 from tests.support.examples import repetitions
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).resolve().parents[2]
 
 # Files that run in processes without Django, or stay pure so that their tests need none.
 PURE_FILES = (
@@ -29,9 +28,9 @@ PURE_FILES = (
     "nfvportal/*/__main__.py",
 )
 PURE_MODULES = sorted(
-    ".".join(path.relative_to(ROOT).with_suffix("").parts)
+    ".".join(path.relative_to(CHECKOUT).with_suffix("").parts)
     for pattern in PURE_FILES
-    for path in ROOT.glob(pattern)
+    for path in CHECKOUT.glob(pattern)
     if path.name != "__init__.py"
 )
 
@@ -67,7 +66,7 @@ def test_pure_modules_load_no_framework() -> None:
     groups = repetitions([PURE_MODULES, PURE_MODULES[::-1]], long=[[module] for module in PURE_MODULES])
     done = subprocess.run(
         [sys.executable, "-c", LOADER],
-        input=json.dumps(groups), cwd=ROOT, capture_output=True, text=True, timeout=1800, check=False,
+        input=json.dumps(groups), cwd=CHECKOUT, capture_output=True, text=True, timeout=1800, check=False,
     )  # fmt: skip
     assert done.stdout.splitlines() == ["ok"] * len(groups), done.stderr
 
@@ -76,7 +75,7 @@ def test_the_web_process_loads_no_compiler() -> None:
     """It costs every start most of a second; only workers read packets."""
     code = "import sys, nfvportal.asgi, nfvportal.urls; print('numba' in sys.modules)"
     done = subprocess.run(
-        [sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, timeout=120, check=False
+        [sys.executable, "-c", code], cwd=CHECKOUT, capture_output=True, text=True, timeout=120, check=False
     )
     assert done.stdout.split() == ["False"], done.stderr
 

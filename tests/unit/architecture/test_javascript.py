@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.compatibility.history import CHECKOUT
+from tests import CHECKOUT
 from tools.javascript.__main__ import UNCHECKED, main, scripts
 
 OLD = "export function label(value) { debugger; return String(value.missing == 1); }"

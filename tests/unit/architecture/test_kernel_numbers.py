@@ -2,7 +2,6 @@
 
 import ast
 import re
-from pathlib import Path
 
 import pytest
 
@@ -14,12 +13,12 @@ from nfvportal.plugins import AppManifest, KernelNumbers, kernel_numbers, number
 from nfvportal.plugins.discovery import AppError
 from nfvportal.plugins.kernel_numbers import allocate_all
 from nfvportal.plugins.registry import Registry
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests import CHECKOUT
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
-ROOT = Path(__file__).resolve().parents[2]
 IN_TEXT = re.compile(r"\bhook \S+ .*priority|\bmark (set|==|!=)? ?(0x\w+|[1-9])|\b(lookup|fwmark|proto) \d")
 # It routes only inside a network namespace that it has just created.
-IN_OWN_NAMESPACE = ROOT / "apps/chains/agent/hosts/programs/two_sided.py"
+IN_OWN_NAMESPACE = CHECKOUT / "apps/chains/agent/hosts/programs/two_sided.py"
 NUMBERED_ARGUMENTS = {"priority", "table", "protocol", "mark", "fwmark"}
 DOCUMENTED = {
     ("protocol", 200), ("protocol", 201), ("protocol", 203), ("protocol", 207), ("protocol", 209), ("protocol", 219),
@@ -48,8 +47,8 @@ def chosen_numbers(source):
 @pytest.mark.slow
 def test_no_app_chooses_a_kernel_number():
     found = {
-        f"{path.relative_to(ROOT)}: {number}"
-        for path in ROOT.glob("apps/*/agent/**/*.py")
+        f"{path.relative_to(CHECKOUT)}: {number}"
+        for path in CHECKOUT.glob("apps/*/agent/**/*.py")
         if path != IN_OWN_NAMESPACE
         for number in chosen_numbers(path.read_text())
     }
@@ -112,7 +111,7 @@ def test_a_collision_or_a_wrong_request_stops_the_start(asked, message):
 @in_namespace
 def test_the_manuals_example_installs_its_chain(monkeypatch):
     (example,) = re.findall(
-        r"```python\n(kernel_numbers = .*?)```", (ROOT / "docs/plugins.md").read_text(), re.DOTALL
+        r"```python\n(kernel_numbers = .*?)```", (CHECKOUT / "docs/plugins.md").read_text(), re.DOTALL
     )
     names = {"KernelNumbers": KernelNumbers, "NftTable": NftTable, "Hook": Hook, "numbers_of": numbers_of}
     monkeypatch.setattr(kernel_numbers, "device_names", lambda: ["myapp"])

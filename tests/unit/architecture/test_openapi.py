@@ -8,6 +8,7 @@ import yaml
 from django.core.management import call_command
 
 from nfvportal.plugins.registry import registry
+from tests import CHECKOUT
 from tests.support.routes import routes
 
 UNDESCRIBED = {"/api/v1/schema/", "/api/docs/"}
@@ -40,6 +41,6 @@ def test_document_is_complete_and_free_of_warnings_without_a_database(tmp_path: 
         for method, operation in operations.items()
         if operation.get("deprecated")
     }
-    page = (Path(__file__).resolve().parents[2] / "docs/reference/deprecations.md").read_text()
+    page = (CHECKOUT / "docs/reference/deprecations.md").read_text()
     assert deprecated == set(re.findall(r"`([A-Z]+ \S+)`", "".join(re.findall(r"(?m)^\|[^|]*", page))))
     assert document["components"]["schemas"]["Failover"]["properties"]["acknowledged_by"]["deprecated"]

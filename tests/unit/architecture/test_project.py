@@ -4,7 +4,6 @@ import ast
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 from django.core.management import call_command
@@ -15,8 +14,7 @@ from nfvportal.agent.roles import ROLES
 from nfvportal.desired import SPECS, spec_function, spec_summary
 from nfvportal.jobs.kinds import JOB_KINDS
 from nfvportal.plugins.registry import registry
-
-ROOT = Path(__file__).resolve().parents[2]
+from tests import CHECKOUT
 
 
 def _task_names() -> set[str]:
@@ -60,9 +58,9 @@ def test_saves_name_the_fields_that_they_change() -> None:
     Who locked the row before reading it may say ``force_update``.
     """
     whole = [
-        f"{path.relative_to(ROOT)}:{node.lineno}"
+        f"{path.relative_to(CHECKOUT)}:{node.lineno}"
         for top in ("nfvportal", "apps")
-        for path in (ROOT / top).rglob("*.py")
+        for path in (CHECKOUT / top).rglob("*.py")
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr == "save"
         if not node.args and not node.keywords
@@ -81,7 +79,7 @@ def test_production_profile_passes_the_deployment_check() -> None:
     }
     done = subprocess.run(
         [sys.executable, "manage.py", "check", "--deploy", "--fail-level", "WARNING"],
-        cwd=ROOT,
+        cwd=CHECKOUT,
         env=environment,
         capture_output=True,
         text=True,
@@ -99,7 +97,7 @@ def test_production_profile_refuses_to_start_without_secrets() -> None:
     environment |= {"NFV_PROFILE": "production", "NFV_STATE_DIR": "/nonexistent-state"}
     done = subprocess.run(
         [sys.executable, "-c", "import nfvportal.asgi"],
-        cwd=ROOT,
+        cwd=CHECKOUT,
         env=environment,
         capture_output=True,
         text=True,
@@ -111,10 +109,10 @@ def test_production_profile_refuses_to_start_without_secrets() -> None:
 
 
 def test_locks_carry_hashes_and_no_host() -> None:
-    locks = [*ROOT.glob("requirements/*.txt"), ROOT / "package-lock.json"]
+    locks = [*CHECKOUT.glob("requirements/*.txt"), CHECKOUT / "package-lock.json"]
     assert len(locks) >= 3
     for lock in locks:
         assert "://" not in "".join(line for line in lock.read_text().splitlines() if '"url"' not in line), (
             f"{lock.name} names a host"
         )
-    assert all("--hash=sha256:" in lock.read_text() for lock in ROOT.glob("requirements/*.txt"))
+    assert all("--hash=sha256:" in lock.read_text() for lock in CHECKOUT.glob("requirements/*.txt"))

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests import CHECKOUT
+
 FILE_LIMIT = 600
 FUNCTION_LIMIT = 70
 FORBIDDEN_NAMES = {"utils", "helpers", "common", "core", "manager", "misc"}
@@ -14,14 +15,14 @@ FORBIDDEN_NAMES = {"utils", "helpers", "common", "core", "manager", "misc"}
 
 def _sources() -> Iterator[Path]:
     for top in ("nfvportal", "apps", "tests"):
-        for path in sorted((ROOT / top).rglob("*.py")):
+        for path in sorted((CHECKOUT / top).rglob("*.py")):
             if "migrations" not in path.parts:
                 yield path
 
 
 def test_files_are_short() -> None:
     long = {
-        str(path.relative_to(ROOT)): count
+        str(path.relative_to(CHECKOUT)): count
         for path in _sources()
         if (count := len(path.read_text().splitlines())) > FILE_LIMIT
     }
@@ -31,7 +32,7 @@ def test_files_are_short() -> None:
 @pytest.mark.slow
 def test_functions_are_short() -> None:
     long = {
-        f"{path.relative_to(ROOT)}:{node.name}": (node.end_lineno or node.lineno) - node.lineno + 1
+        f"{path.relative_to(CHECKOUT)}:{node.name}": (node.end_lineno or node.lineno) - node.lineno + 1
         for path in _sources()
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
@@ -42,7 +43,7 @@ def test_functions_are_short() -> None:
 
 def test_no_file_without_a_subject() -> None:
     vague = [
-        str(path.relative_to(ROOT))
+        str(path.relative_to(CHECKOUT))
         for path in _sources()
         if FORBIDDEN_NAMES & {path.stem, *path.parent.parts}
     ]
@@ -50,5 +51,5 @@ def test_no_file_without_a_subject() -> None:
 
 
 def test_library_stays_small() -> None:
-    modules = [path for path in (ROOT / "nfvportal/lib").glob("*.py") if path.name != "__init__.py"]
+    modules = [path for path in (CHECKOUT / "nfvportal/lib").glob("*.py") if path.name != "__init__.py"]
     assert len(modules) <= 8

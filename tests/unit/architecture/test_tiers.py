@@ -8,13 +8,15 @@ import subprocess
 import sys
 from collections import defaultdict
 from itertools import combinations
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
+from tests import CHECKOUT
+
 TIERS = dict(
-    re.findall(r"^(TEST|INTEGRATION|SCENARIOS)='(.+)'$", (ROOT / "tests/run.sh").read_text(), re.MULTILINE)
+    re.findall(
+        r"^(TEST|INTEGRATION|SCENARIOS)='(.+)'$", (CHECKOUT / "tests/run.sh").read_text(), re.MULTILINE
+    )
 )
 COLLECTOR = """
 import json, sys, pytest
@@ -24,7 +26,7 @@ class Collector:
         found = {}
         for item in session.items:
             # make test looks for smoke tests only there.
-            is_astray = item.get_closest_marker("smoke") and not item.nodeid.startswith("tests/demo/")
+            is_astray = item.get_closest_marker("smoke") and not item.nodeid.startswith("tests/system/demo/")
             if not (item.get_closest_marker("skip") or is_astray):
                 is_skipped = any(mark.args[0] for mark in item.iter_markers("skipif"))
                 name = f"{item.nodeid.partition('::')[0]}::{item.originalname}"
@@ -81,7 +83,7 @@ def left_out(root, output):
 
 @pytest.mark.slow
 def test_every_test_function_is_in_a_tier(tmp_path):
-    assert left_out(ROOT, tmp_path / "collected.json") == {}
+    assert left_out(CHECKOUT, tmp_path / "collected.json") == {}
 
 
 @pytest.mark.slow
@@ -143,11 +145,11 @@ def test_any_marks_select_exactly_one_tier():
 
 
 def test_ci_runs_the_timed_and_the_other_tests_of_every_tier():
-    targets = re.findall(r"^make (\S+)$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
-    commands = subprocess.check_output(["make", "--dry-run", *targets], cwd=ROOT, text=True)
+    targets = re.findall(r"^make (\S+)$", (CHECKOUT / ".ci/run").read_text(), re.MULTILINE)
+    commands = subprocess.check_output(["make", "--dry-run", *targets], cwd=CHECKOUT, text=True)
     assert re.findall(r"tests/run.sh (\w+)", commands) == ["test", "integration", "scenarios"]
     for name in TIERS:
-        steps = (ROOT / "tests/run.sh").read_text().partition(f"\n{name.lower()})")[2].partition(";;")[0]
+        steps = (CHECKOUT / "tests/run.sh").read_text().partition(f"\n{name.lower()})")[2].partition(";;")[0]
         others = [("start_background", " and background")]
         others += [("run_untimed", " and scenario"), ("run_untimed", " and services")]
         expected = [("start_timed", ""), *(others if name == "SCENARIOS" else [("run_untimed", "")])]

@@ -4,15 +4,14 @@ import argparse
 import dataclasses
 import re
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 
 import pytest
 from django.core.management import get_commands, load_command_class
 from drf_spectacular.generators import SchemaGenerator
 
 from nfvportal.plugins.registry import registry
+from tests import CHECKOUT
 
-ROOT = Path(__file__).resolve().parents[2]
 # Only words that have no standard use here. "Connection refused" is the operating system's term.
 INSTEAD = {
     "somebody|nobody|anybody|whoever": "the actor's name",
@@ -81,12 +80,15 @@ def command_help() -> Texts:
 
 def template_texts() -> Texts:
     """Yield the text between tags, and the attributes and include arguments that are shown."""
-    for path in (ROOT / "templates").rglob("*.html"):
+    for path in (CHECKOUT / "templates").rglob("*.html"):
         source = re.sub(r"(?s)\{% comment %\}.*?\{% endcomment %\}|\{#.*?#\}", "", path.read_text())
         shown = re.findall(r'(?:label|title|placeholder|alt|data-tab|empty|heading|words)="([^"]*)"', source)
         for text in (source, *shown):
             without_variables = re.sub(r"(?s)\{\{.*?\}\}|\{%.*?%\}", " ", text)
-            yield str(path.relative_to(ROOT)), re.sub(r"(?s)<code>.*?</code>|<.*?>", " ", without_variables)
+            yield (
+                str(path.relative_to(CHECKOUT)),
+                re.sub(r"(?s)<code>.*?</code>|<.*?>", " ", without_variables),
+            )
 
 
 @pytest.mark.parametrize("source", [api_descriptions, manifest_texts, command_help, template_texts])

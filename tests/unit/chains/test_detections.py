@@ -9,10 +9,10 @@ from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device
 from nfvportal.linux.commands import find_program
-from tests.chains.test_alerts import FLOW, MATCH, SOURCE, report
 from tests.support.automation import agent_reports
 from tests.support.chains import box_make, chain_make, deployed
 from tests.support.people import token_client
+from tests.unit.chains.test_alerts import FLOW, MATCH, SOURCE, report
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("catalogue")]
 SUBFLOWS = [{**FLOW, "proto": 6}, {**FLOW, "proto": 6, "src": "10.0.1.1"}]

@@ -19,11 +19,11 @@ from nfvportal.jobs import services as jobs
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.test_deployments import Agents
-from tests.chains.test_drift import measure
 from tests.support.automation import deliver, shipped_rule_enable
 from tests.support.chains import deployed, plan_of, runnable
 from tests.support.interfaces import act, check_event, query, undo
+from tests.unit.chains.test_deployments import Agents
+from tests.unit.chains.test_drift import measure
 
 
 @pytest.fixture

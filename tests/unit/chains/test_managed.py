@@ -24,9 +24,9 @@ from nfvportal.jobs import services as jobs
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.test_deployments import Agents
 from tests.support.chains import PARAMS, box_make, classifier_columns, deployed, runnable
 from tests.support.interfaces import act, check_event, query, undo
+from tests.unit.chains.test_deployments import Agents
 
 pytestmark = pytest.mark.slow
 

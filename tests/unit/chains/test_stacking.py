@@ -12,10 +12,10 @@ from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import DesiredState, Device
 from nfvportal.jobs.models import Job
-from tests.chains.test_managed import box as box
-from tests.chains.test_managed import demand, ensure, places, status
 from tests.support.chains import deployed, runnable
 from tests.support.interfaces import query
+from tests.unit.chains.test_managed import box as box
+from tests.unit.chains.test_managed import demand, ensure, places, status
 
 pytestmark = pytest.mark.slow
 

@@ -14,10 +14,10 @@ from nfvportal.inventory.ownership import event_problems
 from nfvportal.inventory.samples import samples_ingest
 from nfvportal.inventory.takeovers import NOT_READY, readiness_of, standby_alarms_sweep, standby_set
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.test_attachments import chains_at, lasting
 from tests.support.chains import box_make, chain_make, classifier_columns, deployed, devices_answer, runnable
 from tests.support.devices import desired_spec
 from tests.support.people import session_client
+from tests.unit.chains.test_attachments import chains_at, lasting
 
 pytestmark = pytest.mark.usefixtures("catalogue")
 CLASSIFIER, SERVER = "chains.classifier", "chains.server"

@@ -21,9 +21,9 @@ from apps.cluster.agent.drivers.values import Access
 from apps.cluster.agent.drivers.web import Web
 from apps.cluster.services.readings import clusters_read
 from nfvportal.alarms.models import Alarm
-from tests.cluster.recorded import recorded, replayed
 from tests.support.etcd import free_port
 from tests.support.people import session_client
+from tests.unit.cluster.recorded import recorded, replayed
 
 LOGIN = "Basic b25vczpyb2Nrcw=="  # onos:rocks
 ACCESS = Access(user="onos", password="rocks")

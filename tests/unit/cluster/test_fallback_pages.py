@@ -17,12 +17,12 @@ from apps.cluster.tasks import ingest_switch_samples
 from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.lib.errors import InvalidInputError
-from tests.cluster.engine.routes.networks import delay_ms, has_way, network
-from tests.cluster.formats.test_openflow import fabric
-from tests.cluster.kernels import batch
-from tests.cluster.test_protections import specs
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.support.people import session_client
+from tests.unit.cluster.engine.routes.networks import delay_ms, has_way, network
+from tests.unit.cluster.formats.test_openflow import fabric
+from tests.unit.cluster.kernels import batch
+from tests.unit.cluster.test_protections import specs
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 

@@ -9,7 +9,7 @@ from apps.cluster.engine.diagnosis import diagnose
 from apps.cluster.engine.values import FindingKind, PathState
 from apps.cluster.formats.gameday import LETTERS, gameday_read, gamedays
 from nfvportal.lib.errors import InvalidInputError
-from tests.cluster.engine.worlds import cluster
+from tests.unit.cluster.engine.worlds import cluster
 
 # No single moment shows the first, only logs the second, and only terms the third.
 OVER_TIME = {FindingKind.FLAPPING_MEMBER, FindingKind.STALE_LOG_DEADLOCK, FindingKind.TERM_INFLATION}

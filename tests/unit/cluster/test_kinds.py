@@ -15,9 +15,9 @@ from apps.cluster.services.readings import clusters_read, reports_take
 from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface, Site
-from tests.cluster.test_controllers import controllers_run, onos_tells
 from tests.support.ovsdb import Server, ovsdb_run, why_not
 from tests.support.people import session_client
+from tests.unit.cluster.test_controllers import controllers_run, onos_tells
 
 pytestmark = pytest.mark.django_db
 URL = "/api/v1/cluster/clusters/"

@@ -17,12 +17,12 @@ from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.inventory.seeds import seed_demo
 from nfvportal.lib.errors import InvalidInputError
-from tests.cluster.bed_agent import Context
-from tests.cluster.test_deployments import members, send
+from tests.device.cluster.bed_agent import Context
 from tests.support.configuration import rejected
 from tests.support.consensus import API
 from tests.support.devices import desired_spec, device_id
 from tests.support.people import session_client
+from tests.unit.cluster.test_deployments import members, send
 
 pytestmark = pytest.mark.django_db
 THREE = members("raft-1", "raft-2", "raft-3")

@@ -5,9 +5,9 @@ import signal
 import pytest
 
 from nfvportal.inventory.models import Interface, Link
-from tests.compatibility.history import has_release, release_extract
 from tests.support.archive import unpacked_archive
 from tests.support.consensus import NAMES, deployed, device_make, map_call
+from tests.unit.compatibility.history import has_release, release_extract
 
 RELEASE = "645a898"
 pytestmark = [

@@ -1,4 +1,4 @@
-"""Record the public interface of a release: ``python -m tests.compatibility.snapshot COMMIT``.
+"""Record the public interface of a release: ``python -m tests.unit.compatibility.snapshot COMMIT``.
 
 Commit the file that it writes to ``interfaces/``; ``test_interfaces.py`` then compares the product with it.
 """
@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
-from tests.compatibility.documented_names import contract_names, documented_names
+from tests.unit.compatibility.documented_names import contract_names, documented_names
 
 HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[1]

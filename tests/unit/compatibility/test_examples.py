@@ -15,11 +15,12 @@ from apps.chains.seeds import catalogue_seed
 from apps.cluster.agent.raft.node import RaftNode
 from nfvportal.config.bundle import bundle_read, files_in
 from nfvportal.config.services import config_apply, config_export
-from tests.compatibility.documented_names import exported_names, imported_names, listed_names
-from tests.compatibility.history import CHECKOUT, has_release, release_extract
-from tests.compatibility.snapshot import SNAPSHOTS
-from tests.compatibility.stored.installation import WITH_CONFIGURATION, Installation
+from tests import CHECKOUT
 from tests.support.nf_packages import Environment
+from tests.system.upgrades.installation import WITH_CONFIGURATION, Installation
+from tests.unit.compatibility.documented_names import exported_names, imported_names, listed_names
+from tests.unit.compatibility.history import has_release, release_extract
+from tests.unit.compatibility.snapshot import SNAPSHOTS
 
 MANUAL = (CHECKOUT / "docs/plugins.md").read_text().partition("### What an app may import and extend")[2]
 
@@ -82,7 +83,7 @@ def test_diskwatch_works(examples, python, tmp_path):
     }
     settings["NFV_STATE_DIR"] = os.environ["NFV_STATE_DIR"]
     try:
-        used = run(python, CHECKOUT / "tests/compatibility/use_diskwatch.py", **settings)
+        used = run(python, CHECKOUT / "tests/unit/compatibility/use_diskwatch.py", **settings)
     finally:
         installation.drop()
     assert used.startswith(str(examples))

@@ -7,9 +7,10 @@ from pkgutil import resolve_name
 import pytest
 
 from nfvportal import __version__
-from tests.compatibility.comparison import breaks, signature_breaks
-from tests.compatibility.interface_probe import members_of, signature_of
-from tests.compatibility.snapshot import CHECKOUT, SNAPSHOTS, interface_of
+from tests import CHECKOUT
+from tests.unit.compatibility.comparison import breaks, signature_breaks
+from tests.unit.compatibility.interface_probe import members_of, signature_of
+from tests.unit.compatibility.snapshot import SNAPSHOTS, interface_of
 
 RELEASES = {path.stem: json.loads(path.read_text()) for path in sorted(SNAPSHOTS.glob("*.json"))}
 # Three changes since a82d4e8 are intended. Two do not show in a snapshot: secrets are masked in responses, and the

@@ -12,7 +12,7 @@ TIMESTAMP = b"\1\1\x08\x0a" + bytes(8)
 
 def _check_capture(data: bytes) -> None:
     """A capture file, whole and in two pieces."""
-    from tests.mptcp.engine.decoding import capture_rows
+    from tests.unit.mptcp.engine.decoding import capture_rows
 
     rows, decoder = capture_rows(data)
     middle = data[-1] % len(data) if data else 0
@@ -51,8 +51,8 @@ def _links() -> list[int]:
 
 def _check_frame(data: bytes) -> None:
     """A frame of the link type and length on the wire that the first bytes name, against the twin."""
-    from tests.mptcp.engine.decoder_twin import Frame
-    from tests.mptcp.engine.decoding import decode_frames, twin_rows
+    from tests.unit.mptcp.engine.decoder_twin import Frame
+    from tests.unit.mptcp.engine.decoding import decode_frames, twin_rows
 
     if len(data) < 4:
         return
@@ -66,9 +66,9 @@ def _check_options(data: bytes) -> None:
 
     The first two bytes are flags and how much was captured.
     """
-    from tests.mptcp.engine.decoder_twin import Frame
-    from tests.mptcp.engine.decoding import decode_frames, twin_rows
     from tests.support import mptcp_packets
+    from tests.unit.mptcp.engine.decoder_twin import Frame
+    from tests.unit.mptcp.engine.decoding import decode_frames, twin_rows
 
     if len(data) < 2:
         return

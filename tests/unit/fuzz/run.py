@@ -1,4 +1,4 @@
-"""Fuzz all parsers, ten minutes each: ``python -m tests.fuzz.run``.
+"""Fuzz all parsers, ten minutes each: ``python -m tests.unit.fuzz.run``.
 
 Runs every target of ``targets`` in a process of its own with limits of time and memory, then the compiled
 decoders over all inputs that the fuzzer found interesting. Prints inputs, seconds and findings; exit code 1 with any.
@@ -15,14 +15,14 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.fuzz.targets import TARGETS, seeds
+from tests import CHECKOUT
+from tests.unit.fuzz.targets import TARGETS, seeds
 
-ROOT = Path(__file__).resolve().parents[2]
 INPUT_BYTES_MAX = 1600
 INPUT_SECONDS_MAX = 10
 MEMORY_MB_MAX = 1024
 START_SECONDS_MAX = 300
-MODULE = "tests.fuzz.targets"
+MODULE = "tests.unit.fuzz.targets"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ def run_target(name: str, inputs: int, seed: int, seconds: int, corpus: Path) ->
     ]  # fmt: skip
     done = subprocess.run(
         command,
-        cwd=ROOT,
+        cwd=CHECKOUT,
         env={**os.environ, "NUMBA_DISABLE_JIT": "1"},
         capture_output=True,
         text=True,
@@ -71,7 +71,7 @@ def replay(corpus: Path) -> str:
     """Run the compiled decoders over the corpora; return what they printed, with any error."""
     done = subprocess.run(
         [sys.executable, "-m", MODULE, "replay", str(corpus)],
-        cwd=ROOT,
+        cwd=CHECKOUT,
         capture_output=True,
         text=True,
         check=False,

@@ -1,4 +1,4 @@
-"""``python -m tests.fuzz.targets TARGET [libFuzzer options] CORPUS`` runs one target.
+"""``python -m tests.unit.fuzz.targets TARGET [libFuzzer options] CORPUS`` runs one target.
 
 With ``NUMBA_DISABLE_JIT=1`` the bodies of the compiled functions run as Python, and are measured for coverage.
 ``replay`` for TARGET runs all files of a corpus, compiled, against the target of its directory's name.
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import numpy as np
 
-from tests.fuzz import mptcp_decoders, parsers
+from tests.unit.fuzz import mptcp_decoders, parsers
 
 TARGETS = mptcp_decoders.TARGETS | parsers.TARGETS
 

@@ -1,8 +1,8 @@
-"""A short run of the coverage-guided fuzzer; the long one is ``python -m tests.fuzz.run``."""
+"""A short run of the coverage-guided fuzzer; the long one is ``python -m tests.unit.fuzz.run``."""
 
 import pytest
 
-from tests.fuzz import run as fuzz
+from tests.unit.fuzz import run as fuzz
 
 
 @pytest.mark.slow

@@ -3,11 +3,11 @@
 from playwright.sync_api import Page, expect
 
 from nfvportal.manual.pages import DOCS_DIR
-from tests.browser.watch import watched_page
+from tests.bed.pages import watched_page
+from tests.bed.portal import whole_portal
 from tests.support.chromium import chromium
 from tests.support.live_demo import LIVE, live_apps
 from tests.support.waiting import wait_until
-from tests.support.whole_portal import whole_portal
 
 # File name -> the page, and the height of the picture in pixels. An app's traffic rises while its page is open; the
 # overview comes last, so that its tiles show that.

@@ -13,14 +13,14 @@ import pytest
 from apps.chains.formats.chain_file import chain_file_read
 from nfvportal.inventory.csv_exchange import columns_of
 from nfvportal.plugins.registry import registry
+from tests import CHECKOUT
 from tests.support.people import token_make
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import in_database, user_make, web_serve
 from tools.reference import settings as settings_page
 from tools.reference.markdown import UndocumentedError
 
-ROOT = Path(__file__).resolve().parents[2]
-REFERENCE = ROOT / "docs" / "reference"
+REFERENCE = CHECKOUT / "docs" / "reference"
 
 
 def examples(page: str, language: str) -> list[str]:
@@ -31,7 +31,7 @@ def examples(page: str, language: str) -> list[str]:
 def test_generated_pages_are_current() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tools.reference", "--check"],
-        cwd=ROOT,
+        cwd=CHECKOUT,
         env={**os.environ, "NFV_APPS": "wan", "PORT": "1"},  # must have no effect on the pages
         capture_output=True,
         text=True,
@@ -46,7 +46,7 @@ def test_generated_pages_are_current() -> None:
 def test_a_setting_without_a_description_is_reported(source, tmp_path, monkeypatch) -> None:
     (tmp_path / "nfvportal").mkdir()
     (tmp_path / "nfvportal" / "feature.py").write_text(source)
-    monkeypatch.setattr("tools.reference.sources.ROOT", tmp_path)
+    monkeypatch.setattr("tools.reference.sources.CHECKOUT", tmp_path)
     with pytest.raises(UndocumentedError, match="NEW_ONE"):
         list(settings_page.page())
 

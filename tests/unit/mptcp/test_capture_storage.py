@@ -15,9 +15,9 @@ from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import JobHandle, run_job
 from nfvportal.servers.storage.options import storage_entry
 from nfvportal.supervise.paths import Paths
-from tests.mptcp.test_captures import URL, read, uploaded
 from tests.support.mptcp_scene import capture_of, whole
 from tests.support.people import token_client
+from tests.unit.mptcp.test_captures import URL, read, uploaded
 
 pytestmark = pytest.mark.django_db
 IN_MEMORY = "django.core.files.storage.InMemoryStorage"

@@ -17,9 +17,8 @@ from apps.mptcp.services.samples import sensor_samples_ingest
 from apps.mptcp.services.sensors import sensor_set
 from nfvportal.audit.models import AuditEntry
 from nfvportal.inventory.models import Device, Interface
-from tests.mptcp.agent.test_collector import send
-from tests.mptcp.agent.test_sensor import Context, until
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.mptcp.agent.test_collector import send
+from tests.device.mptcp.agent.test_sensor import Context, until
 from tests.support import mptcp_containers as containers
 from tests.support import mptcp_packets as packets
 from tests.support.devices import desired_spec, device_id
@@ -27,6 +26,7 @@ from tests.support.mptcp_containers import Seen
 from tests.support.mptcp_rows import gateway_make
 from tests.support.mptcp_scene import SceneConnection
 from tests.support.people import token_client
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.django_db
 URL = "/api/v1/mptcp/collectors/"

@@ -23,7 +23,6 @@ from apps.mptcp.services.live_association import domain_associate
 from apps.mptcp.services.samples import sensor_samples_ingest
 from apps.mptcp.services.verdicts import verdict_create, verdict_undo
 from nfvportal.jobs.runner import run_job
-from tests.mptcp.test_live_association import records_of
 from tests.support.devices import device_id
 from tests.support.live import assert_stream_consistent, follow
 from tests.support.mptcp_rows import gateway_make
@@ -31,6 +30,7 @@ from tests.support.mptcp_scene import SceneConnection, capture_of, whole
 from tests.support.people import token_client
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, in_database, token_of, user_make, web_serve
+from tests.unit.mptcp.test_live_association import records_of
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 Data = dict[str, Any]

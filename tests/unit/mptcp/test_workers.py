@@ -19,10 +19,11 @@ from apps.mptcp.services.samples import domains_sweep, sensor_samples_ingest
 from nfvportal.inventory.models import Device, DeviceKind, Site
 from nfvportal.supervise.tether import tether
 from nfvportal.workers.queues import QUEUES
-from tests.mptcp.test_live_association import records_of
+from tests import CHECKOUT
 from tests.support.mptcp_scene import SceneConnection
-from tests.support.services import CHECKOUT, Servers, _test_database_url, _wait_for_line
+from tests.support.services import Servers, _test_database_url, _wait_for_line
 from tests.support.waiting import wait_until
+from tests.unit.mptcp.test_live_association import records_of
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 SCENES = 20

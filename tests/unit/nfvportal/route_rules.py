@@ -306,7 +306,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/mptcp/changes/": READ,
     "/api/v1/mptcp/changes/{pk}/": READ,
 }
-# Of a maintenance window; ``tests/changes`` has the other sections.
+# Of a maintenance window; ``tests/unit/nfvportal/changes`` has the other sections.
 CHANGES = {
     **{f"/config/{path}/": READ for path in ("changes", "changes/{pk}", "objects", "objects/{section}")},
     "/config/changes/{pk}/revert/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},

@@ -21,8 +21,9 @@ from nfvportal.plugins.registry import registry
 from nfvportal.supervise.processes import worker_specs
 from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S, skip_restore_after_loss
 from nfvportal.workers.queues import QUEUES
+from tests import CHECKOUT
 from tests.support.people import token_client
-from tests.support.services import CHECKOUT, WORKER_NAME
+from tests.support.services import WORKER_NAME
 from tests.support.waiting import wait_until
 
 POOL = 2  # processes of the test run's worker

@@ -15,9 +15,9 @@ import nfvportal.conf
 from nfvportal.conf.configuration import ENVIRONMENT_ONLY
 from nfvportal.plugins import Setting
 from nfvportal.plugins.registry import registry
+from tests import CHECKOUT
 from tools.reference.setting_descriptions import PORTAL_ENVIRONMENT, STORED
 
-ROOT = Path(__file__).parents[2]
 DESCRIBED = [name for section in STORED.values() for name in section]
 
 
@@ -31,13 +31,13 @@ def start(tmp_path):
         (tmp_path / "settings.json").write_bytes(content)
         with mock.patch.dict(os.environ, {"NFV_STATE_DIR": str(tmp_path), **environment}, clear=True):
             module = type(sys)("nfvportal.conf.configuration")
-            exec((ROOT / "nfvportal/conf/configuration.py").read_text(), vars(module))
+            exec((CHECKOUT / "nfvportal/conf/configuration.py").read_text(), vars(module))
             with (
                 mock.patch.dict(sys.modules, {module.__name__: module}),
                 mock.patch.object(nfvportal.conf, "configuration", module),
             ):
                 module.setting("NFV_APPS")  # the registry, which reads it, is cached in this process
-                return SimpleNamespace(**runpy.run_path(str(ROOT / "nfvportal/settings.py")))
+                return SimpleNamespace(**runpy.run_path(str(CHECKOUT / "nfvportal/settings.py")))
 
     return load
 
@@ -47,7 +47,7 @@ def test_a_missing_comma_stops_a_command(tmp_path):
     path.write_bytes((Path(__file__).parent / "inputs/cases/settings-missing-comma.json").read_bytes())
     command = [sys.executable, "manage.py", "check"]
     environment = {**os.environ, "NFV_STATE_DIR": str(tmp_path)}
-    done = subprocess.run(command, cwd=ROOT, env=environment, text=True, capture_output=True, check=False)
+    done = subprocess.run(command, cwd=CHECKOUT, env=environment, text=True, capture_output=True, check=False)
     assert done.returncode == 1
     assert done.stderr.startswith(f"{path}: line 5: is not valid JSON: a comma")
     assert "after the value in line 4" in done.stderr
@@ -118,7 +118,7 @@ def test_a_broken_link_to_the_file_stops_the_start(tmp_path):
 
 
 def test_documented_and_released_settings_are_known(start):
-    released = json.loads((ROOT / "tests/compatibility/interfaces/8486d07.json").read_text())
+    released = json.loads((CHECKOUT / "tests/unit/compatibility/interfaces/8486d07.json").read_text())
     start(dict.fromkeys([*released["names"]["key of settings.json"], *map(str.lower, DESCRIBED)], ""))
     assert {name.lower() for name in PORTAL_ENVIRONMENT} == ENVIRONMENT_ONLY
 

@@ -61,12 +61,12 @@ from nfvportal.jobs.models import Job
 from nfvportal.netbox.models import Source
 from nfvportal.notices.models import Notice, Recipient, Silence
 from nfvportal.notices.services import silence_save
-from tests.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule, deprecated_notices_path
 from tests.support.alarms import alarm_make
 from tests.support.consensus import client_make
 from tests.support.demo import failed_event, failover_make
 from tests.support.people import session_client, token_client
 from tests.support.routes import Route, routes
+from tests.unit.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule, deprecated_notices_path
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow, pytest.mark.background]
 

@@ -5,7 +5,6 @@ import ssl
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from pathlib import Path
 
 import pytest
 from websockets.asyncio.server import serve
@@ -15,8 +14,7 @@ from nfvportal.agent.portal import Portal
 from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.netbox.client import Client as NetBoxClient
 from nfvportal.sdk import Client
-
-ROOT = Path(__file__).resolve().parents[2]
+from tests import CHECKOUT
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -93,9 +91,9 @@ def test_enrolment_names_an_untrusted_certificate(url, monkeypatch):
 
 def test_one_module_makes_all_client_contexts():
     assert [
-        path.relative_to(ROOT).as_posix()
+        path.relative_to(CHECKOUT).as_posix()
         for package in ("nfvportal", "apps")
-        for path in (ROOT / package).rglob("*.py")
+        for path in (CHECKOUT / package).rglob("*.py")
         for line in path.read_text().splitlines()
         if ("create_default_context(" in line or "SSLContext(" in line) and "CLIENT_AUTH" not in line
     ] == ["nfvportal/sdk/tls.py"]

@@ -15,7 +15,7 @@ from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import DesiredState
 from nfvportal.jobs import services as jobs
 from tests.support.chains import box_make
-from tests.wan.reservations import confirm_reservations
+from tests.unit.wan.reservations import confirm_reservations
 
 RTT_MS = {"fiber": 10, "dsl": 30, "lte": 60}
 MONITOR = [{"type": "monitor"}]

@@ -14,10 +14,10 @@ from apps.slices.services.lifecycle import slice_save
 from apps.slices.services.network import RejectedError
 from apps.wan.models import GatewayRouting, LinkLatest, LinkState
 from nfvportal.inventory.models import Link
-from tests.slices.network import MONITOR, RTT_MS, create, links_measure, request, reserved, settle
 from tests.support.chains import PARAMS, box_make
 from tests.support.interfaces import act, query
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.slices.network import MONITOR, RTT_MS, create, links_measure, request, reserved, settle
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 LATER = {"starts_at": "2099-01-01"}
 

@@ -9,7 +9,7 @@ from apps.slices.selectors import slice_list, slice_metrics, slice_months, slice
 from apps.slices.services.assurance import slices_assure
 from apps.slices.services.network import query
 from nfvportal.alarms.models import Alarm
-from tests.slices.network import booked, create, settle
+from tests.unit.slices.network import booked, create, settle
 
 pytestmark = pytest.mark.django_db
 

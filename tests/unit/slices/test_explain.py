@@ -5,8 +5,8 @@ import pytest
 from apps.wan.models import Reservation
 from nfvportal.inventory.models import Device
 from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
-from tests.slices.network import create
 from tests.support.explained import answer_of, answering, explained, subjects
+from tests.unit.slices.network import create
 
 
 @pytest.mark.usefixtures("network")

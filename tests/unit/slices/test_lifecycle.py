@@ -9,9 +9,9 @@ from apps.wan.models import LinkLatest, LinkState
 from nfvportal.events.models import Event
 from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.plugins.registry import registry
-from tests.slices.network import MONITOR, advance, booked, create, settle
 from tests.support.chains import runnable
 from tests.support.interfaces import act, check_event
+from tests.unit.slices.network import MONITOR, advance, booked, create, settle
 
 pytestmark = pytest.mark.usefixtures("network")
 

@@ -4,7 +4,7 @@ import pytest
 
 from apps.slices.models import Slice
 from apps.slices.services.assurance import slices_assure
-from tests.slices.network import booked, create, settle
+from tests.unit.slices.network import booked, create, settle
 
 pytestmark = pytest.mark.django_db
 

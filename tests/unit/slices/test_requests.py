@@ -13,10 +13,10 @@ from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.config.services import config_diff
 from nfvportal.inputs.documents import read_document
 from nfvportal.lib.errors import InvalidInputError
-from tests.slices.network import MONITOR, advance, booked, links_measure, request, reserved
 from tests.support.configuration import apply, assert_no_change, rejected, traces
 from tests.support.interfaces import act, query, undo
 from tests.support.people import session_client
+from tests.unit.slices.network import MONITOR, advance, booked, links_measure, request, reserved
 
 URL = "/api/v1/slices/slices/"
 JSON = {"content_type": "application/json", "headers": {"If-Match": "*"}}

@@ -10,8 +10,8 @@ from apps.slices.models import Slice
 from nfvportal.config.bundle import bundle_read
 from nfvportal.config.services import config_apply, config_diff
 from nfvportal.lib.errors import InvalidInputError
-from tests.slices.network import request
 from tests.support.people import session_client
+from tests.unit.slices.network import request
 
 CASES = Path(__file__).parent / "cases"
 WEEKDAYS = ["mon", "tue", "wed", "thu", "fri"]

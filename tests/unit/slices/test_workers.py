@@ -14,11 +14,11 @@ from nfvportal.inventory.desired_states import devices_reconcile
 from nfvportal.inventory.models import DesiredState
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
-from tests.chains.test_deployments import Agents
-from tests.slices.network import MONITOR, advance, booked, create
 from tests.support.examples import repetitions
 from tests.support.interfaces import query
-from tests.wan.reservations import confirm_reservations
+from tests.unit.chains.test_deployments import Agents
+from tests.unit.slices.network import MONITOR, advance, booked, create
+from tests.unit.wan.reservations import confirm_reservations
 
 pytestmark = [pytest.mark.slow, pytest.mark.django_db(transaction=True)]
 # `make test-long` kills after every write.

@@ -15,7 +15,7 @@ from nfvportal.events.models import Event
 from nfvportal.events.services import event_publish
 from nfvportal.inventory.models import Device, Interface
 from tests.support.demo import failed_event, restored_event
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 

@@ -9,7 +9,7 @@ from apps.wan.specs.gateway import gateway_spec
 from nfvportal.config.services import config_apply
 from nfvportal.inventory.models import Device
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 PAIRS, STANDBYS = "wan.site_pairs", "wan.standby_gateways"

@@ -35,7 +35,7 @@ from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, Link
 from tests.support.demo import failed_event, failover_make, restored_event
 from tests.support.examples import examples
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 NOW_S = 1_790_000_000.0

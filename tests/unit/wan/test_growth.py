@@ -42,7 +42,7 @@ from tests.support.demo import pairs_make
 from tests.support.devices import desired_spec
 from tests.support.people import session_client
 from tests.support.waiting import wait_until
-from tests.wan.branches import HUB_COUNT, branch_table, device_make
+from tests.unit.wan.branches import HUB_COUNT, branch_table, device_make
 
 pytestmark = pytest.mark.django_db
 IMPORT, COMMANDS = "/api/v1/wan/branches/import/", "/api/v1/inventory/devices/enrolment-commands/"

@@ -19,7 +19,7 @@ from nfvportal.inventory.models import Device, Site
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.interfaces import act, check_event, query, undo
 from tests.support.people import session_client
-from tests.wan.test_alarms import _measure, _say
+from tests.unit.wan.test_alarms import _measure, _say
 
 pytestmark = pytest.mark.django_db
 HOME = {"1": "fiber", "2": "dsl", "3": "lte"}

@@ -19,7 +19,7 @@ from nfvportal.events.models import Event
 from nfvportal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.supervise import prepare
-from tests.wan.branches import headquarters_make
+from tests.unit.wan.branches import headquarters_make
 
 pytestmark = pytest.mark.django_db
 

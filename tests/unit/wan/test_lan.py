@@ -22,8 +22,8 @@ from nfvportal.inventory.desired_states import devices_reconcile
 from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Link, Site
 from tests.support.configuration import apply, assert_no_change
 from tests.support.people import session_client
-from tests.wan.branches import device_make
-from tests.wan.test_routing import post
+from tests.unit.wan.branches import device_make
+from tests.unit.wan.test_routing import post
 
 MAC = "02:00:00:00:00:07"
 GUESTS = {

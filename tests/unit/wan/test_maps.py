@@ -22,7 +22,7 @@ from nfvportal.lib.errors import InvalidInputError
 from tests.support.demo import failed_event, restored_event
 from tests.support.devices import desired_spec
 from tests.support.examples import examples
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 HOME = {"1": "fiber", "2": "dsl", "3": "lte"}

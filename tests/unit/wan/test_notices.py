@@ -14,7 +14,7 @@ from nfvportal.notices.services import notice_send
 from nfvportal.notices.tasks import sweep as notices_sweep
 from tests.support.receivers import Mailbox, text_of
 from tests.support.receivers import mailbox as mailbox
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 

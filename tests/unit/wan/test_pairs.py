@@ -15,7 +15,7 @@ from nfvportal.inventory.models import Device, DeviceMark, Link
 from tests.support.demo import failover_make
 from tests.support.devices import desired_spec
 from tests.support.people import session_client, token_client
-from tests.wan.branches import branches_enter, branches_make, headquarters_make
+from tests.unit.wan.branches import branches_enter, branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 API = "/api/v1/wan/site-pairs/"

@@ -14,7 +14,7 @@ from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, DeviceMark, Link
 from tests.support.people import session_client
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 ROUTERS = {"b1-gw": "10.100.1.2", "b2-gw": "10.100.2.2", "hq-gw": "10.200.0.2"}
 LAN = "10.50.0.0/24"

@@ -14,7 +14,7 @@ from apps.wan.specs.hosts import host_spec, traffic_spec
 from nfvportal.inventory.desired_states import devices_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.lib.errors import InvalidInputError
-from tests.wan.branches import branches_make, device_make, headquarters_make
+from tests.unit.wan.branches import branches_make, device_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 

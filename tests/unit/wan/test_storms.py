@@ -22,7 +22,7 @@ from nfvportal.inventory.sessions import Delivery, agent_events_store
 from nfvportal.inventory.standby import standbys_with
 from nfvportal.notices.words import sentence_of
 from nfvportal.plugins.registry import registry
-from tests.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.branches import branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
 NUMBERS, IDS = range(1, 13), count(1)

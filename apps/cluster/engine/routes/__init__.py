@@ -3,7 +3,7 @@
 "When Raft Meets SDN" proposes routing that hides link failures from consensus. Its preorder-based algorithm is not
 implemented. Arborescences, improved by a search, take its place; only ``verify`` knows how much a plan tolerates.
 
-| claim | code | test in ``tests/cluster/engine/routes/`` |
+| claim | code | test in ``tests/unit/cluster/engine/routes/`` |
 |---|---|---|
 | Shortest paths lose connected pairs after one failure | ``shortest_path_routes`` | ``test_backbones.py`` |
 | Arc-disjoint arborescences tolerate connectivity - 1 failures | ``arborescence_routes`` | ``test_planner.py`` |

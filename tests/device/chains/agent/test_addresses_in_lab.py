@@ -16,13 +16,13 @@ from apps.chains.engine.plane.shim import HEADER_BYTES
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.plane.frame_ring import PACKET_MAX
-from tests.chains.agent.test_plane_in_lab import ONE, chain_of, in_sequence
-from tests.chains.agent.test_replies_in_lab import PING, transfer
+from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of, in_sequence
+from tests.device.chains.agent.test_replies_in_lab import PING, transfer
 from tests.support.rack import Rack, Run, rack
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.lab
-TOPOLOGY = Path(__file__).parents[2] / "support" / "segment.yml"
+TOPOLOGY = Path(__file__).parents[3] / "support" / "segment.yml"
 HOSTS = ("host-1", "host-2")
 PUBLIC, OUTSIDE = "203.0.113.5", "203.0.113.254"
 NAT = chain_of(("nat", "nat", {"inside": "10.9.0.8/29", "public": PUBLIC}), name="edge")

@@ -2,7 +2,6 @@
 
 import shutil
 import sys
-from pathlib import Path
 
 import pytest
 
@@ -12,12 +11,13 @@ from nfvportal.linux.commands import find_program
 from nfvportal.linux.confinement import confinement_gaps
 from nfvportal.linux.confinement.private import keep_private
 from nfvportal.linux.nftables import has_table
-from tests.chains.agent.foreign_bed import OPEN, Bed, with_tool
-from tests.chains.agent.packages.test_host import BAD, GOOD, Bench
+from tests import CHECKOUT
+from tests.device.chains.agent.foreign_bed import OPEN, Bed, with_tool
 from tests.support import prying_nfs
 from tests.support.confined import assert_confined, prying_manifest
 from tests.support.nf_packages import write_distribution
 from tests.support.slots import SlotBench
+from tests.unit.chains.agent.packages.test_host import BAD, GOOD, Bench
 
 pytestmark = pytest.mark.slow
 
@@ -142,4 +142,4 @@ def test_the_server_reports_which_types_are_confined(agent, monkeypatch):
 
 
 def environment(agent):
-    return {"PYTHONPATH": f"{Path(__file__).parents[3]}:{agent.parent / 'site'}"}
+    return {"PYTHONPATH": f"{CHECKOUT}:{agent.parent / 'site'}"}

@@ -17,10 +17,10 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.proof.differential import run_sequential
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from tests.chains.engine.valid_root import is_valid_root
 from tests.support.foreign import missing_tool
 from tests.support.rack import SERVERS, Rack, Run, rack
 from tests.support.waiting import wait_until
+from tests.unit.chains.engine.valid_root import is_valid_root
 
 pytestmark = pytest.mark.lab
 ONE, TWO, THREE = SERVERS

@@ -16,7 +16,7 @@ from apps.chains.engine.packets.protocols import UDP
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.plane.packet_socket import FRAME_MAX
-from tests.chains.agent.test_plane_in_lab import ONE, THREE, TWO, chain_of, in_sequence
+from tests.device.chains.agent.test_plane_in_lab import ONE, THREE, TWO, chain_of, in_sequence
 from tests.support import small_link
 from tests.support.rack import Rack, Run, loops_ensure, rack
 from tests.support.waiting import wait_until

@@ -14,10 +14,19 @@ from apps.chains.agent.switch import openflow as switch_openflow
 from apps.chains.agent.switch.openflow import OpenFlow
 from apps.chains.agent.switch.role import Switch, parse_switch_spec
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.agent.switch_bed import GROUP, OTHER_GROUP, PORTS, Context, Ends, frame_to, make_bridge, sh
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.chains.agent.switch_bed import (
+    GROUP,
+    OTHER_GROUP,
+    PORTS,
+    Context,
+    Ends,
+    frame_to,
+    make_bridge,
+    sh,
+)
 from tests.support.open_vswitch import OpenVSwitch, open_vswitch, why_not
 from tests.support.waiting import PATIENCE_S
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 MARK = bytes.fromhex("ffffffffffff020000000009aaaa") + bytes(60)
 

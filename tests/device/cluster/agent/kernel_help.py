@@ -6,7 +6,7 @@ import pytest
 
 from apps.cluster.agent.raft.wire import Wire
 from nfvportal.linux.bpf import shared_memory
-from tests.cluster.agent.raft_bed import KEY
+from tests.device.cluster.agent.raft_bed import KEY
 
 
 def skip_without_programs() -> None:

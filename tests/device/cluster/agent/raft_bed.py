@@ -15,7 +15,7 @@ from types import TracebackType
 from typing import Self
 
 from apps.cluster.agent.raft.client import MapClient
-from tests.cluster.agent.linearizability import Operation, is_linearizable
+from tests.unit.cluster.agent.linearizability import Operation, is_linearizable
 
 KEY = bytes(range(32))
 # What makes a history worth checking, however busy the machine is.
@@ -56,7 +56,7 @@ class RaftBed:
 
     def start(self, place: int, most_bytes: int = 0) -> None:
         """Start a member, with what its disk holds."""
-        module = "tests.cluster.agent.raft_process"
+        module = "tests.device.cluster.agent.raft_process"
         words = str(self._folder), KEY.hex(), str(place), str(most_bytes), self._steps, *self.names
         self.processes[place] = subprocess.Popen([sys.executable, "-m", module, *words])
 

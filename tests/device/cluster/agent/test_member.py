@@ -10,10 +10,10 @@ import pytest
 from apps.cluster.agent import member
 from apps.cluster.agent.member import Member, parse_member_spec
 from nfvportal.lib.errors import InvalidInputError
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.etcd import etcd_run
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import eventually
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
 

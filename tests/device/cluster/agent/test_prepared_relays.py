@@ -8,7 +8,7 @@ from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.models import Cluster
 from nfvportal.alarms.models import Alarm
-from tests.cluster.etcd_bed import etcd_bed
+from tests.device.cluster.etcd_bed import etcd_bed
 from tests.support.people import session_client
 from tests.support.waiting import wait_until
 

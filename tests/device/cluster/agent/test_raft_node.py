@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from apps.cluster.agent.raft.client import MapClient
-from tests.cluster.agent.raft_bed import KEY, RaftBed, torment
+from tests.device.cluster.agent.raft_bed import KEY, RaftBed, torment
 from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.slow

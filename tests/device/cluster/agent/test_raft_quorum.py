@@ -12,9 +12,9 @@ from apps.cluster.agent.raft.codec import encode_message
 from apps.cluster.agent.raft.quorum import FAR_BEHIND, Quorum
 from apps.cluster.agent.raft.wire import Kind, Wire
 from apps.cluster.engine.raft.protocol import AppendReply
-from tests.cluster.agent.kernel_help import introduced, skip_without_programs
-from tests.cluster.agent.raft_bed import KEY, free_names
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.cluster.agent.kernel_help import introduced, skip_without_programs
+from tests.device.cluster.agent.raft_bed import KEY, free_names
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 TERM = 7
 

@@ -9,8 +9,8 @@ import pytest
 from apps.cluster.agent.relay.tunnel import relay_of, relays_apply
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
-from tests.cluster.kernels import batch
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.unit.cluster.kernels import batch
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
 # Members in a row: a, c, b, d.

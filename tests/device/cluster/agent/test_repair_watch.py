@@ -11,8 +11,8 @@ from apps.cluster.agent.probes import tcp_sockets
 from apps.cluster.agent.relay.repair_watch import request_of, stalled_reset
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 OWN, PEER, OTHER = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 

@@ -19,10 +19,10 @@ from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import Routes
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import inside_network
-from tests.cluster.engine.routes.networks import K33
-from tests.cluster.kernels import Kernels, batch
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
+from tests.unit.cluster.engine.routes.networks import K33
+from tests.unit.cluster.kernels import Kernels, batch
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 pytestmark = pytest.mark.lab
 ROUTES = arborescence_routes(K33, effort=2_000)

@@ -12,12 +12,12 @@ from apps.cluster.agent.switches.spec import parse_switch_spec
 from apps.cluster.engine.routes.adjacency import PORT
 from apps.cluster.engine.routes.planner import arborescence_routes
 from nfvportal.lib.errors import InvalidInputError
-from tests.cluster.agent.test_switch import GOOD, change
-from tests.cluster.engine.routes.networks import K33, delay_ms
-from tests.cluster.switch_network import SwitchNetwork, connected_pairs, switch_network
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace
+from tests.device.cluster.agent.test_switch import GOOD, change
+from tests.device.cluster.switch_network import SwitchNetwork, connected_pairs, switch_network
 from tests.support.examples import examples
 from tests.support.waiting import wait_until
+from tests.unit.cluster.engine.routes.networks import K33, delay_ms
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace
 
 pytestmark = pytest.mark.lab
 LINK = {"address": "10.1.0.1", "cost_us": 1000, "key": "k" * 32}

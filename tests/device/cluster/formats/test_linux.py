@@ -9,10 +9,10 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.values import SYSCTLS
 from apps.cluster.formats.linux import ip_batch
 from nfvportal.linux.syscalls import inside_network, write_sysctls
-from tests.cluster.engine.routes.networks import K33, delay_ms
-from tests.cluster.kernels import Kernels, batch
-from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S
+from tests.unit.cluster.engine.routes.networks import K33, delay_ms
+from tests.unit.cluster.kernels import Kernels, batch
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.lab
 

@@ -20,11 +20,11 @@ from nfvportal.sdk import (
     UncertainWriteError,
     VersionConflictError,
 )
-from tests.cluster.agent.linearizability import Operation
-from tests.cluster.agent.raft_bed import Histories
+from tests.device.cluster.agent.raft_bed import Histories
 from tests.support.examples import repetitions
 from tests.support.store_bed import ADDRESSES, CLIENTS, store_bed, succeeds
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.cluster.agent.linearizability import Operation
 
 pytestmark = [
     pytest.mark.lab,

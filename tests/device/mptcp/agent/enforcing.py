@@ -1,4 +1,4 @@
-"""``python -m tests.mptcp.agent.enforcing SPEC_JSON``: what the role does with a spec, once, in this network."""
+"""``python -m tests.device.mptcp.agent.enforcing SPEC_JSON``: what the role does with a spec, once, in this network."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""``python -m tests.mptcp.agent.streams serve STATUS | ask SOURCE TARGET COUNT STATUS``: Multipath TCP that goes on.
+"""``streams serve STATUS | ask SOURCE TARGET COUNT STATUS``: Multipath TCP that goes on.
 
 Both write their state as JSON into STATUS, replaced whole: the server each connection's token by the client's port, the
 client what came back on each connection and which subflows it has.

@@ -18,12 +18,12 @@ from apps.mptcp.agent.collector_worker import (
     Senders,
 )
 from nfvportal.lib.errors import InvalidInputError
-from tests.mptcp.agent.test_packet_filter import DATA
-from tests.mptcp.agent.test_sensor import Context, until
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.device.mptcp.agent.test_packet_filter import DATA
+from tests.device.mptcp.agent.test_sensor import Context, until
 from tests.support import mptcp_containers as containers
 from tests.support import mptcp_packets as packets
 from tests.support.mptcp_containers import Seen
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 SPEC: dict[str, Any] = {
     "address": "127.0.0.1",

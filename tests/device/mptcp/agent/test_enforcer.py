@@ -18,7 +18,7 @@ from nfvportal.lab.launch import launched_lab
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.waiting import wait_until
 
-STREAMS = [sys.executable, "-m", "tests.mptcp.agent.streams"]
+STREAMS = [sys.executable, "-m", "tests.device.mptcp.agent.streams"]
 COUNT = 3
 PROGRESS_BYTES = 60_000
 VERDICT: dict[str, Any] = {
@@ -98,7 +98,7 @@ class Streams:
     def enforce(self, *verdicts: dict[str, Any]) -> dict[str, Any]:
         """Give the gateway verdicts; return what its role says."""
         spec = json.dumps({"verdicts": list(verdicts)})
-        said = self.run("gw-a", sys.executable, "-m", "tests.mptcp.agent.enforcing", spec)
+        said = self.run("gw-a", sys.executable, "-m", "tests.device.mptcp.agent.enforcing", spec)
         state: dict[str, Any] = json.loads(said)
         return state
 

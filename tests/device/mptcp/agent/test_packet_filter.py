@@ -13,9 +13,9 @@ from apps.mptcp.agent.pcap_stream import LINK_RAW, pcap_head, pcap_take
 from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.engine.packets.records import PacketRecords
 from nfvportal.plane.packet_ring import PacketRing
-from tests.nfvportal.agent.in_namespace import in_namespace
 from tests.support import mptcp_packets as packets
 from tests.support.mptcp_packets import Segment
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 NOPS = b"\x01"
 TIMES = b"\x08\x0a" + bytes(8)

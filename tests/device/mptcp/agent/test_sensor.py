@@ -12,11 +12,11 @@ from apps.mptcp.agent.sensor import Sensor, SensorSpec, parse_sensor_spec
 from apps.mptcp.engine.packets.record_batch import BATCH_RECORDS_MAX, columns_to_records
 from apps.mptcp.engine.packets.records import PacketRecords
 from nfvportal.lib.errors import InvalidInputError
-from tests.mptcp.agent.test_packet_filter import DATA, make_wire, send
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.device.mptcp.agent.test_packet_filter import DATA, make_wire, send
 from tests.support import mptcp_packets as packets
 from tests.support.confined import assert_confined
 from tests.support.waiting import PATIENCE_S
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 SPEC: dict[str, Any] = {"interface": "right", "sampling_ratio": 1, "observer": 3}
 

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from nfvportal.linux import commands
 from nfvportal.linux.capabilities import CAPABILITIES, kernel_capabilities
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests import CHECKOUT
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 
 def tried() -> dict[str, bool]:
@@ -46,5 +47,5 @@ def test_a_disabled_feature_is_missing_and_one_that_cannot_be_tried_is_unknown()
 
 
 def test_the_manual_lists_every_capability() -> None:
-    page = (Path(__file__).parents[3] / "docs/reference/kernel-capabilities.md").read_text()
+    page = (CHECKOUT / "docs/reference/kernel-capabilities.md").read_text()
     assert [name for name in CAPABILITIES if f"| `{name}` |" not in page] == []

@@ -3,12 +3,10 @@
 import os
 import resource
 import signal
-from pathlib import Path
 
 from nfvportal.linux.descriptors import readable
-from tests.nfvportal.agent.in_namespace import in_namespace
-
-ROOT = Path(__file__).parents[3]
+from tests import CHECKOUT
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 
 @in_namespace
@@ -25,8 +23,8 @@ def test_a_high_descriptor_is_waited_for_also_across_a_signal() -> None:
 
 def test_no_code_of_the_agent_uses_select() -> None:
     folders = [
-        *ROOT.glob("apps/*/agent"),
-        *(ROOT / "nfvportal" / name for name in ("agent", "linux", "plane", "sdk")),
+        *CHECKOUT.glob("apps/*/agent"),
+        *(CHECKOUT / "nfvportal" / name for name in ("agent", "linux", "plane", "sdk")),
     ]
     files = (file for folder in folders for file in folder.rglob("*.py"))
     assert [file for file in files if "select.select(" in file.read_text()] == []

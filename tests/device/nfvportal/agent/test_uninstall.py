@@ -1,4 +1,4 @@
-"""Installing the service and uninstalling the agent, in a real kernel. ``tests/vm`` does both with systemd."""
+"""Installing the service and uninstalling the agent, in a real kernel. ``tests/external/vm`` does both with systemd."""
 
 import subprocess
 import sys
@@ -11,10 +11,10 @@ from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import settings_record, uninstall
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.sysctls import managed_sysctls, read_sysctl
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
+from tests.device.wan.agent.test_tunnels import spec_of
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
-from tests.wan.agent.test_tunnels import spec_of
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
 PEER_KEY = "A" * 42 + "E="
 

@@ -22,7 +22,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 LINKS = {"fiber": (50_000_000, 1), "dsl": (20_000_000, 5), "lte": (10_000_000, 9)}
 HOME = {"1": "fiber", "2": "dsl", "3": "lte"}
-ECHO = [sys.executable, "-m", "tests.wan.agent.echo"]
+ECHO = [sys.executable, "-m", "tests.device.wan.agent.echo"]
 GATEWAYS = ("gw-a", "gw-b")
 HOST_SPEC = {
     "interface": "lan0",

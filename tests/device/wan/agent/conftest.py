@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.wan.agent.branch import Branch, running_branch
+from tests.device.wan.agent.branch import Branch, running_branch
 
 
 @pytest.fixture(scope="module")

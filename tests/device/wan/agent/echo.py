@@ -1,4 +1,4 @@
-"""``python -m tests.wan.agent.echo serve | ask SOURCE TARGET COUNT READY``: datagrams there and back, every 10 ms.
+"""``echo serve | ask SOURCE TARGET COUNT READY``: datagrams there and back, every 10 ms.
 
 ``ask`` makes the file READY after the first answer and prints the sequence numbers that were answered, as JSON.
 """

@@ -22,11 +22,11 @@ from pathlib import Path
 from typing import Any
 
 from nfvportal.linux.syscalls import CLONE_NEWNET
-from tests.sites.network import SOCKETS, WITH_OWN_SOCKETS, run
+from tests.bed.network import SOCKETS, WITH_OWN_SOCKETS, run
+from tests.device.wan.agent.test_tunnels import HEADQUARTERS, spec_of
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.specs import CLASSES, PROXY
-from tests.wan.agent.test_tunnels import HEADQUARTERS, spec_of
+from tests.unit.wan.agent.specs import CLASSES, PROXY
 
 SERVER, UNREACHABLE, PRIVATE_SERVER = "192.0.2.6", "192.0.2.99", "10.99.0.1"
 FIBER, LTE, HOST = "192.168.1.2", "192.168.2.2", "10.1.1.10"

@@ -10,9 +10,9 @@ from typing import Any
 from apps.wan.agent.gateway import Gateway
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
-from tests.nfvportal.agent.in_namespace import ip
 from tests.support.waiting import PATIENCE_S
-from tests.wan.agent.specs import Context, own_gateway
+from tests.unit.nfvportal.agent.in_namespace import ip
+from tests.unit.wan.agent.specs import Context, own_gateway
 
 HEADQUARTERS = 65_000
 MACS = ("02:00:00:00:01:0a", "02:00:00:00:01:0b")  # of the branches, and of the headquarters

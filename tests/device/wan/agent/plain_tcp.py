@@ -1,4 +1,4 @@
-"""``python -m tests.wan.agent.plain_tcp serve | send|fetch SERVER PORT BYTES | hold SERVER PORT``: TCP as ever.
+"""``python -m tests.device.wan.agent.plain_tcp serve | send|fetch SERVER PORT BYTES | hold SERVER PORT``: TCP as ever.
 
 ``serve`` answers on ``PORTS`` how much came, and from where, once the sender has ended its half; a connection to
 ``END_PORT`` ends it. ``hold`` says how a connection ends in which nobody has ended anything: ``reset`` or ``end``.

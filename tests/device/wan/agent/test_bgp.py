@@ -17,11 +17,11 @@ from apps.wan.agent.routing.bird import MAX_RECEIVED, Bird
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
 from nfvportal.linux import daemons
-from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
+from tests.device.wan.agent.test_tunnels import elsewhere, inside
 from tests.support.lan_router import LanRouter, needs_bird
 from tests.support.waiting import wait_until
-from tests.wan.agent.specs import DUAL, GATEWAY, add_lan, add_wan_wires, leaves_by
-from tests.wan.agent.test_tunnels import elsewhere, inside
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
+from tests.unit.wan.agent.specs import DUAL, GATEWAY, add_lan, add_wan_wires, leaves_by
 
 TCP_MD5SIG = 14
 NEIGHBOUR = Neighbour("10.1.1.2", 65001, 65000, max_prefixes=3, accepted=frozenset({"10.50.0.0/24"}))

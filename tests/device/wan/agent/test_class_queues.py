@@ -16,11 +16,11 @@ from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.specs import CLASSES, GATEWAY, add_wan_wires, changed
-from tests.wan.engine.test_name_book import answer
-from tests.wan.engine.test_unacknowledged import segment
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_wan_wires, changed
+from tests.unit.wan.engine.test_name_book import answer
+from tests.unit.wan.engine.test_unacknowledged import segment
 
 PROBE_PORT = GATEWAY["probe"]["port"]
 

@@ -18,11 +18,11 @@ from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import endpoint_names
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.agent import portal_names
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
+from tests.device.wan.agent import test_tunnels
+from tests.device.wan.agent.test_firewall_checks import BRANCH, nft, shell
+from tests.device.wan.agent.test_tunnels import elsewhere, inside, joined, spec_of, states
 from tests.support.waiting import wait_until
-from tests.wan.agent import test_tunnels
-from tests.wan.agent.test_firewall_checks import BRANCH, nft, shell
-from tests.wan.agent.test_tunnels import elsewhere, inside, joined, spec_of, states
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
 pytestmark = test_tunnels.pytestmark
 IDS = itertools.count(1)

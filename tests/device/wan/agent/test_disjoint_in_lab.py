@@ -8,13 +8,13 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.device.wan.agent.branch import GATEWAYS, gateway_spec, running_branch
+from tests.device.wan.agent.one_address import CLIENT_NODE, PORTS, announce_ports
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.branch import GATEWAYS, gateway_spec, running_branch
-from tests.wan.agent.one_address import CLIENT_NODE, PORTS, announce_ports
 
 pytestmark = pytest.mark.lab
 MULTIPLIER = 50
-PROGRAM = [sys.executable, "-m", "tests.wan.agent.one_address"]
+PROGRAM = [sys.executable, "-m", "tests.device.wan.agent.one_address"]
 REVISIONS = itertools.count(2)
 # Records, independently of the agent, the interface by which each subflow leaves.
 EGRESS = """nft table ip egress { set left { type inet_service . ifname; flags dynamic, timeout; timeout 1s; };

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.wan.agent.test_tunnels import PORTS
+from tests.device.wan.agent.two_sites import Site, two_sites
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
-from tests.wan.agent.test_tunnels import PORTS
-from tests.wan.agent.two_sites import Site, two_sites
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"

@@ -15,10 +15,10 @@ from nfvportal.inventory.models import Device, Site
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.trace_records import Packet
 from nfvportal.linux.tracer import trace_packet
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
+from tests.device.wan.agent.reserved_load import reservation
 from tests.support.explained import answer_of, answering, explained, predicted, really, subjects
-from tests.wan.agent.reserved_load import reservation
-from tests.wan.agent.specs import CLASSES, GATEWAY, PROXY, Context, add_lan, add_wan_wires
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
+from tests.unit.wan.agent.specs import CLASSES, GATEWAY, PROXY, Context, add_lan, add_wan_wires
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"

@@ -24,8 +24,8 @@ from apps.wan.formats.gateway_spec import GatewaySettings, StandbySpec, parse_pa
 from apps.wan.formats.lan_spec import Dhcp, Forward, LanSpec, Network
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace
-from tests.wan.agent.test_tunnels import spec_of
+from tests.device.wan.agent.test_tunnels import spec_of
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace
 
 BRANCH = parse_pair_spec(spec_of("a", ""))
 HOST, SERVER = "10.1.1.10", "10.2.0.10"

@@ -10,8 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from apps.wan.agent.internet.rules import TABLE
-from tests.support.waiting import wait_until
-from tests.wan.agent.internet_bed import (
+from tests.device.wan.agent.internet_bed import (
     BACKUP_PORT,
     FIBER,
     HEADQUARTERS,
@@ -26,6 +25,7 @@ from tests.wan.agent.internet_bed import (
     internet_bed,
     receive,
 )
+from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.slow,

@@ -9,9 +9,9 @@ import pytest
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.stall_profiles import StallProfiles
 from apps.wan.engine.silence_habit import BUCKET_COUNT, SilenceHabit
-from tests.nfvportal.agent.in_namespace import in_namespace
-from tests.wan.agent.specs import Context, changed
-from tests.wan.agent.test_gateway import at_headquarters, pair, state_of
+from tests.device.wan.agent.test_gateway import at_headquarters, pair, state_of
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
+from tests.unit.wan.agent.specs import Context, changed
 
 
 def habit_of(pause_count: int, interval_s: float = 0.01, now_s: float = 0.0) -> SilenceHabit:

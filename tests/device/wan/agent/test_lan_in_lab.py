@@ -12,11 +12,20 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from nfvportal.linux.daemons import process_end
+from tests.device.wan.agent.internet_bed import (
+    FIBER,
+    HEADQUARTERS,
+    HOST,
+    LTE,
+    PORT,
+    SERVER,
+    internet_bed,
+    receive,
+)
+from tests.device.wan.agent.test_internet_in_lab import connects, pytestmark  # noqa: F401
+from tests.device.wan.agent.test_packet_path_in_lab import HUB, WIRES
 from tests.support.lan_clients import dhcp_lease, name_server, resolve
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.internet_bed import FIBER, HEADQUARTERS, HOST, LTE, PORT, SERVER, internet_bed, receive
-from tests.wan.agent.test_internet_in_lab import connects, pytestmark  # noqa: F401
-from tests.wan.agent.test_packet_path_in_lab import HUB, WIRES
 
 GUEST, GUEST6, HOST6, MAC = "10.1.3.10", "fd00:3::10", "fd00:1::10", "02:00:00:00:03:10"
 STAFF = {"name": "staff", "interface": "lan0", "address": "10.1.1.1/24", "address6": "fd00:1::1/64"}

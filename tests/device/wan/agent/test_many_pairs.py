@@ -13,10 +13,10 @@ from apps.wan.formats.gateway_spec import MAX_PAIRS
 from nfvportal.agent.service import OPEN_FILES
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.descriptors import RESERVED_COUNT
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
+from tests.device.wan.agent.many_pairs import HEADQUARTERS, ManyPairs, address, failures, states
 from tests.support.waiting import wait_until
-from tests.wan.agent.many_pairs import HEADQUARTERS, ManyPairs, address, failures, states
-from tests.wan.agent.specs import Context
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
+from tests.unit.wan.agent.specs import Context
 
 # More patient than real ones: the process that is all branches shares this machine with other tests.
 PAIRS = ManyPairs(200, interval_ms=200, multiplier=10)

@@ -13,8 +13,8 @@ from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.qos.duplication import PacketDuplication, numbering, second_links
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
-from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
-from tests.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
+from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed
 
 IPV4 = 0x0800
 MAC = bytes.fromhex("020000000001")

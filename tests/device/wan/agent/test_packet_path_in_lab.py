@@ -8,8 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support.waiting import wait_until
-from tests.wan.agent.internet_bed import (
+from tests.device.wan.agent.internet_bed import (
     FIBER,
     HEADQUARTERS,
     HOST,
@@ -20,7 +19,8 @@ from tests.wan.agent.internet_bed import (
     internet_bed,
     receive,
 )
-from tests.wan.agent.test_internet_in_lab import connects, pytestmark  # noqa: F401
+from tests.device.wan.agent.test_internet_in_lab import connects, pytestmark  # noqa: F401
+from tests.support.waiting import wait_until
 
 HUB = "10.2.0.1"
 WIRES = {FIBER: "fiber", LTE: "lte", HEADQUARTERS: "hq"}

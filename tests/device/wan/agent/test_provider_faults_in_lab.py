@@ -6,12 +6,20 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from tests.device.wan.agent.internet_bed import (
+    FIBER,
+    HEADQUARTERS,
+    LTE,
+    SERVER,
+    VOICE_PORT,
+    internet_bed,
+    receive,
+)
+from tests.device.wan.agent.test_internet_in_lab import datagram_source, pytestmark  # noqa: F401
+from tests.device.wan.agent.test_lan_in_lab import apply, lan
+from tests.device.wan.agent.test_packet_path_in_lab import table
 from tests.support.lan_clients import name_server, resolve
 from tests.support.waiting import wait_until
-from tests.wan.agent.internet_bed import FIBER, HEADQUARTERS, LTE, SERVER, VOICE_PORT, internet_bed, receive
-from tests.wan.agent.test_internet_in_lab import datagram_source, pytestmark  # noqa: F401
-from tests.wan.agent.test_lan_in_lab import apply, lan
-from tests.wan.agent.test_packet_path_in_lab import table
 
 
 @pytest.fixture(scope="module")

@@ -17,11 +17,11 @@ from apps.wan.agent.proxy import part
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
 from nfvportal.linux.syscalls import inside_network
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.wan.agent.test_proxy_faults import BRANCH, HUB_PROXY, without_realtime
+from tests.device.wan.agent.test_tunnels import elsewhere, inside
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.specs import GATEWAY, own_gateway
-from tests.wan.agent.test_proxy_faults import BRANCH, HUB_PROXY, without_realtime
-from tests.wan.agent.test_tunnels import elsewhere, inside
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
+from tests.unit.wan.agent.specs import GATEWAY, own_gateway
 
 SERVER = ("10.2.0.10", 80)
 SIZE = 2_000_000

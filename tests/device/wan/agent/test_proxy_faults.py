@@ -16,10 +16,10 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_program
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.syscalls import write_sysctls
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.device.wan.agent.many_pairs import ManyPairs
 from tests.support.waiting import PATIENCE_S
-from tests.wan.agent.many_pairs import ManyPairs
-from tests.wan.agent.specs import GATEWAY, PROXY, add_lan, add_wan_wires, own_gateway
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.unit.wan.agent.specs import GATEWAY, PROXY, add_lan, add_wan_wires, own_gateway
 
 # Fast probes, or real-time priority, would leave an emulated CPU no time for the proxy.
 without_realtime = partial(patch, "os.sched_setscheduler", new=Mock(side_effect=PermissionError))

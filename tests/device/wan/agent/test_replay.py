@@ -22,10 +22,10 @@ from apps.wan.engine.packet_repair import as_on_wire
 from apps.wan.engine.unacknowledged import LAYOUTS, data_of
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
-from tests.wan.engine.test_packet_repair import pseudo_header, summed
-from tests.wan.engine.test_unacknowledged import segment
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.unit.wan.engine.test_packet_repair import pseudo_header, summed
+from tests.unit.wan.engine.test_unacknowledged import segment
 
 TCP, UDP = 6, 17
 RATE_BPS = 20_000_000

@@ -13,12 +13,12 @@ import pytest
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.replay_ring import ReplayRing
 from nfvportal.lib.errors import InvalidInputError
-from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
+from tests.device.wan.agent import two_sites
+from tests.device.wan.agent.reserved_load import reservation
+from tests.device.wan.agent.test_class_queues import run
 from tests.support.waiting import wait_until
-from tests.wan.agent import two_sites
-from tests.wan.agent.reserved_load import reservation
-from tests.wan.agent.specs import CLASSES, DUAL, PROXY, Context, add_lan, add_wan_wires
-from tests.wan.agent.test_class_queues import run
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
+from tests.unit.wan.agent.specs import CLASSES, DUAL, PROXY, Context, add_lan, add_wan_wires
 
 PAYLOAD = b"reserved?"
 MATCHES = [{"remote_ports": "5060", "dscp": 0}, {"protocol": "icmp", "branch_prefix": "fd00:1::/64"}]

@@ -3,7 +3,7 @@
 from apps.wan.agent.standby import health
 from apps.wan.agent.standby.health import AGENT_SCORE, HOLD_DOWN_S, UPLINK_SCORES, Uplink, UplinkHealth
 from apps.wan.agent.standby.vrrp import BASE_PRIORITY
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 
 def test_a_dead_agent_loses_only_to_a_standby_with_uplinks():

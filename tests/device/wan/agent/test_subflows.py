@@ -17,11 +17,11 @@ from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.sysctls import forward_ipv6
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
+from tests.device.wan.agent.test_ipv6 import KIND, left_by
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web import eventually
-from tests.wan.agent.specs import DUAL, add_wan_wires, changed
-from tests.wan.agent.test_ipv6 import KIND, left_by
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
+from tests.unit.wan.agent.specs import DUAL, add_wan_wires, changed
 
 SYN, ACK = 0x02, 0x10
 CAPABLE = bytes([30, 20, 0x01, 0x01]) + b"clientkyserverky"

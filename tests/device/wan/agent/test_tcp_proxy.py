@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from tests.device.wan.agent.branch import LINKS, Branch, gateway_spec
+from tests.device.wan.agent.plain_tcp import END_PORT, PORTS
 from tests.support.confined import assert_status_confined
 from tests.support.waiting import wait_until
-from tests.wan.agent.branch import LINKS, Branch, gateway_spec
-from tests.wan.agent.plain_tcp import END_PORT, PORTS
 
 pytestmark = pytest.mark.lab
 
-PLAIN = [sys.executable, "-m", "tests.wan.agent.plain_tcp"]
+PLAIN = [sys.executable, "-m", "tests.device.wan.agent.plain_tcp"]
 HOSTS = {"branch-legacy": "10.1.1.20", "hq-server": "10.2.0.10"}
 SITES = [f"10.1.{index}.0/24" for index in (1, 2, 3)], ["10.2.0.0/24"]
 PROXIES: dict[str, dict[str, Any]] = {

@@ -20,9 +20,9 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import daemons
 from nfvportal.linux.commands import CommandTimeoutError
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
-from tests.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import wait_until
-from tests.wan.agent.specs import GATEWAY, Context, changed
+from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
+from tests.unit.wan.agent.specs import GATEWAY, Context, changed
 
 pytestmark = pytest.mark.skipif(
     not shutil.which("wg") or not os.access("/dev/net/tun", os.R_OK | os.W_OK),

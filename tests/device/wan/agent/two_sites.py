@@ -17,9 +17,9 @@ from typing import Any
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import wireguard
 from nfvportal.linux.syscalls import inside_network
+from tests.device.wan.agent.test_tunnels import NAT, Kept, elsewhere, inside, spec_of
 from tests.support.waiting import wait_until
-from tests.wan.agent.specs import CLASSES, PROXY
-from tests.wan.agent.test_tunnels import NAT, Kept, elsewhere, inside, spec_of
+from tests.unit.wan.agent.specs import CLASSES, PROXY
 
 # Provider interface -> network, the gateway's host number, and where its default route is.
 PROVIDERS = {

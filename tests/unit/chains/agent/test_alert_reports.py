@@ -9,10 +9,10 @@ from apps.chains.agent.hosts.alerts import SUMMARY_AFTER_S
 from apps.chains.engine.nfs.alerts import SIGNATURE_BURST, SIGNATURE_EVERY_S
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.formats.device_spec import NfSpec
-from tests.chains.agent.foreign_bed import Bed, with_tool
-from tests.chains.engine.nfs.making import packet
+from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.support.slots import SlotBench
 from tests.support.waiting import wait_until
+from tests.unit.chains.engine.nfs.making import packet
 
 PARAMS = {"signatures": [{"name": "marker", "pattern": "evil"}, {"name": "other", "pattern": "rare"}]}
 

@@ -21,10 +21,10 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import Shim, ShimFlag, shim_encode
 from apps.chains.formats.device_spec import parse_server_spec
-from tests.chains.engine.nfs.making import error_about, packet
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, ONE, Fabric, mac_of
+from tests.unit.chains.engine.nfs.making import error_about, packet
 
 MATCHES: dict[int, dict[str, Any]] = {
     1: {"dst": "192.168.0.0/24", "proto": "tcp", "dst_port": [80]},

@@ -27,7 +27,7 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
 from nfvportal.plane.packet_socket import FRAME_MAX
-from tests.chains.agent.foreign_bed import (
+from tests.device.chains.agent.foreign_bed import (
     OPEN,
     RULESET,
     TWIN,
@@ -38,7 +38,7 @@ from tests.chains.agent.foreign_bed import (
     use_program,
     with_tool,
 )
-from tests.chains.agent.switch_bed import Context, make_bridge
+from tests.device.chains.agent.switch_bed import Context, make_bridge
 from tests.support.confined import assert_confined
 from tests.support.foreign import ADDRESS_RULES, ADDRESS_TWIN, BridgedTwin, missing_tool
 from tests.support.waiting import wait_until

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
-from tests.chains.engine.nfs.making import error_about
+from tests.unit.chains.engine.nfs.making import error_about
 
 REQUEST = b"GET /private/x HTTP/1.1\r\nHost: www.example.com\r\n\r\n"
 PARAMS: dict[str, dict[str, object]] = {

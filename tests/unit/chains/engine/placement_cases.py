@@ -9,7 +9,7 @@ from apps.chains.engine.chain import Chain, CostConstants, NfInstance, Server
 from apps.chains.engine.placement.answer import Spot
 from apps.chains.engine.placement.demand import demand_of, row_of
 from apps.chains.engine.placement.values import Demand, Kind, PlacedNf, Placement, PlacementTask
-from tests.chains.engine.reference_chains import REFERENCE_CHAINS
+from tests.unit.chains.engine.reference_chains import REFERENCE_CHAINS
 
 # No plumbing: what is drawn is queues alone.
 FREE = CostConstants(0, 0, 0, 0, 0, 0, 0, 0)

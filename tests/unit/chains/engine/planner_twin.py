@@ -19,7 +19,7 @@ from apps.chains.engine.planning.region_search import search
 from apps.chains.engine.planning.room import cores_of, room_of
 from apps.chains.engine.planning.sequence import sequential_root
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
-from tests.chains.engine.valid_root import is_valid_root
+from tests.unit.chains.engine.valid_root import is_valid_root
 
 HOME = "classifier"
 Part = tuple[int, ...]

@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from apps.chains.engine.packets.checksum import word_sum
-from tests.chains.engine.checking import words_of
+from tests.unit.chains.engine.checking import words_of
 
 
 @given(st.binary(max_size=80))

@@ -25,9 +25,9 @@ from apps.chains.engine.proof.differential import (
     verify_plan,
 )
 from apps.chains.engine.proof.synthetic_nf import synthetic_nfs
-from tests.chains.engine.checking import all_fields
-from tests.chains.engine.nf_cases import PARAMS, timed_frames
-from tests.chains.engine.random_cases import (
+from tests.unit.chains.engine.checking import all_fields
+from tests.unit.chains.engine.nf_cases import PARAMS, timed_frames
+from tests.unit.chains.engine.random_cases import (
     SERVERS,
     case_frames,
     has_parallel,

@@ -12,8 +12,8 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import compile_plan
 from apps.chains.engine.proof.differential import run_sequential
-from tests.chains.engine.emulator import departures, draw_arrivals, draw_services, emulate, latencies
 from tests.support.examples import examples
+from tests.unit.chains.engine.emulator import departures, draw_arrivals, draw_services, emulate, latencies
 
 FREE = CostConstants(0, 0, 0, 0, 0, 0, 0, 0)
 MEAN_US = 100.0

@@ -5,7 +5,7 @@ import pytest
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import ICMP, ICMPV6, TCP, UDP
-from tests.chains.engine.checking import are_checksums_right
+from tests.unit.chains.engine.checking import are_checksums_right
 
 V4 = (b"\x0a\0\0\x01", b"\x0a\0\0\x02")
 V6 = (bytes(15) + b"\x01", bytes(15) + b"\x02")

@@ -22,8 +22,8 @@ from apps.chains.engine.plane.merging import (
     undeclared_writes,
 )
 from apps.chains.engine.plane.operators import MergeRule
-from tests.chains.engine.checking import are_checksums_right
 from tests.support.examples import examples
+from tests.unit.chains.engine.checking import are_checksums_right
 
 FRAME = build_frame(FrameParts(b"\x0a\0\0\x01", b"\x0a\0\0\x02", TCP, b"payload", 1000, 80, ttl=9))
 NOTHING: frozenset[Field] = frozenset()

@@ -22,8 +22,8 @@ from apps.chains.engine.plane import compile, merging
 from apps.chains.engine.plane.merging import Conflict, Merger, Released, merge_packets
 from apps.chains.engine.plane.operators import MergeRule
 from apps.chains.engine.profiles import ActionProfile, Flag
-from tests.chains.engine import random_cases
-from tests.chains.engine.random_cases import case_frames, make_case, run_case
+from tests.unit.chains.engine import random_cases
+from tests.unit.chains.engine.random_cases import case_frames, make_case, run_case
 
 CASES_MAX = 6000
 SEED = 7_000_000

@@ -14,8 +14,8 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import AH, ICMP, ICMPV6, TCP, UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
-from tests.chains.engine.checking import SAMPLES, all_fields, are_checksums_right
 from tests.support.examples import examples
+from tests.unit.chains.engine.checking import SAMPLES, all_fields, are_checksums_right
 
 V4 = (bytes([10, 0, 0, 1]), bytes([192, 168, 0, 9]))
 V6 = (bytes.fromhex("20010db8" + "00" * 11 + "01"), bytes.fromhex("20010db8" + "00" * 11 + "02"))

@@ -19,7 +19,7 @@ from apps.chains.formats.plan_json import (
     node_to_json,
 )
 from apps.chains.formats.planning import known_types
-from tests.chains.engine.valid_root import is_valid_root
+from tests.unit.chains.engine.valid_root import is_valid_root
 
 # Before any self-test, and as self-tests find them on a virtual machine.
 CONSTANTS = (CostConstants(), CostConstants(hop_us=40, local_hop_us=130, wake_us=130))

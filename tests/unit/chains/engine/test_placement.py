@@ -15,10 +15,10 @@ from apps.chains.engine.placement.demand import demand_of, kind_of, row_of, stru
 from apps.chains.engine.placement.planner import Effort, decompose, place, place_exactly
 from apps.chains.engine.placement.values import Demand, Kind, PlacedNf, Placement, PlacementTask
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.engine.placement_cases import FREE, before_of, operator_task, random_task
-from tests.chains.engine.placement_twin import assert_valid_placement, best_terms
-from tests.chains.engine.reference_chains import reference_chain
 from tests.support.examples import examples
+from tests.unit.chains.engine.placement_cases import FREE, before_of, operator_task, random_task
+from tests.unit.chains.engine.placement_twin import assert_valid_placement, best_terms
+from tests.unit.chains.engine.reference_chains import reference_chain
 
 QUICK = Effort(exact_s=0.0)
 

@@ -8,8 +8,8 @@ from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.placement.planner import Effort, decompose
 from apps.chains.engine.placement.tail import plumbing_us, predicted_p99_us
 from apps.chains.engine.placement.values import Demand, Kind, PlacedNf, Placement, PlacementTask
-from tests.chains.engine.placement_cases import shared_task
-from tests.chains.engine.placement_emulator import network_latencies, owners_of, proportional_owners
+from tests.unit.chains.engine.placement_cases import shared_task
+from tests.unit.chains.engine.placement_emulator import network_latencies, owners_of, proportional_owners
 
 
 def p99_us(

@@ -10,8 +10,8 @@ from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.placement.demand import row_of
 from apps.chains.engine.placement.tail import busy_limit, predicted_p99_us, tail_us, wait_us
 from apps.chains.engine.placement.values import BUSY_MAX, Demand, Kind, PlacedNf
-from tests.chains.engine.emulator import departures
-from tests.chains.engine.placement_cases import FREE
+from tests.unit.chains.engine.emulator import departures
+from tests.unit.chains.engine.placement_cases import FREE
 
 PACKETS = 150_000
 

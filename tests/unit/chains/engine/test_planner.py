@@ -15,8 +15,9 @@ from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.region_search import search
 from apps.chains.engine.planning.room import cores_of, room_of
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.engine.baselines import full_parallel_root, greedy_segments_root
-from tests.chains.engine.planner_twin import (
+from tests.support.examples import examples
+from tests.unit.chains.engine.baselines import full_parallel_root, greedy_segments_root
+from tests.unit.chains.engine.planner_twin import (
     SIZES,
     all_nodes,
     best_cost_us,
@@ -25,9 +26,8 @@ from tests.chains.engine.planner_twin import (
     random_constants,
     random_servers,
 )
-from tests.chains.engine.test_analysis import chain_of
-from tests.chains.engine.valid_root import is_valid_root
-from tests.support.examples import examples
+from tests.unit.chains.engine.test_analysis import chain_of
+from tests.unit.chains.engine.valid_root import is_valid_root
 
 COSTS = CostConstants()
 

@@ -26,7 +26,7 @@ from apps.chains.engine.plane.return_path import (
     replies_to,
     return_table,
 )
-from tests.chains.engine.nfs.making import answer_to, error_about
+from tests.unit.chains.engine.nfs.making import answer_to, error_about
 
 VIP = "192.168.0.1"
 PARAMS: dict[str, dict[str, object]] = {

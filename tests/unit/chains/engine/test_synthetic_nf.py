@@ -7,8 +7,8 @@ from apps.chains.engine.fields import WRITABLE, Field
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
 from apps.chains.engine.proof.synthetic_nf import SyntheticNf
-from tests.chains.engine.checking import SAMPLES, all_fields
-from tests.chains.engine.random_cases import case_frames, random_chain, random_profile
+from tests.unit.chains.engine.checking import SAMPLES, all_fields
+from tests.unit.chains.engine.random_cases import case_frames, random_chain, random_profile
 
 FRAMES = case_frames(11)
 

@@ -6,7 +6,7 @@ from collections import Counter
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import ICMP, TCP, UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
-from tests.chains.engine.checking import are_checksums_right
+from tests.unit.chains.engine.checking import are_checksums_right
 
 
 def test_sizes_have_two_peaks_and_the_published_mean() -> None:

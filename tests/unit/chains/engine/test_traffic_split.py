@@ -16,8 +16,8 @@ from apps.chains.engine.planning.traffic_split import (
     tail_split,
 )
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.engine.baselines import proportional_split
-from tests.chains.engine.emulator import departures, draw_arrivals
+from tests.unit.chains.engine.baselines import proportional_split
+from tests.unit.chains.engine.emulator import departures, draw_arrivals
 
 RATES = st.lists(st.floats(0.5, 1000), min_size=1, max_size=6)
 

@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from tests.cluster.agent.linearizability import Operation, is_linearizable
+from tests.unit.cluster.agent.linearizability import Operation, is_linearizable
 
 
 @pytest.mark.parametrize(

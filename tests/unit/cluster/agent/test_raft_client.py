@@ -11,7 +11,7 @@ from apps.cluster.agent.raft.node import RaftNode
 from apps.cluster.engine.raft.protocol import Settings
 from apps.cluster.engine.replicated_map import Value
 from nfvportal.lib.errors import InvalidInputError
-from tests.cluster.agent.raft_bed import KEY, free_names
+from tests.device.cluster.agent.raft_bed import KEY, free_names
 from tests.support.waiting import PATIENCE_S
 
 SETTINGS = Settings(election_timeout_s=0.2, heartbeat_s=0.04)

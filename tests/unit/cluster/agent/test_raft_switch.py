@@ -8,7 +8,7 @@ import pytest
 from apps.cluster.agent.raft.switch import SwitchCopies
 from apps.cluster.agent.raft.wire import Wire
 from apps.cluster.engine.raft.protocol import Role
-from tests.cluster.agent.raft_bed import KEY, free_names
+from tests.device.cluster.agent.raft_bed import KEY, free_names
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from apps.cluster.engine.raft.protocol import (
     TimeoutNow,
     VoteReply,
 )
-from tests.cluster.agent.raft_bed import KEY, free_names
+from tests.device.cluster.agent.raft_bed import KEY, free_names
 
 ENTRIES = (Entry(8, 3), Entry(9, 4, b"\0command"), Entry(10, 4, None, ("a", "b")), Entry(11, 4, b""))
 

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from apps.cluster.engine.diagnosis import KINDS, diagnose, sentence
 from apps.cluster.engine.values import FindingKind, Member, Pair, PathState, Snapshot, Variant
 from nfvportal.lib.errors import InvalidInputError
-from tests.cluster.engine.worlds import ETCD, FIVE, K23, STAR, VANILLA, cluster, ring
 from tests.support.examples import examples
+from tests.unit.cluster.engine.worlds import ETCD, FIVE, K23, STAR, VANILLA, cluster, ring
 
 THREE = FIVE[:3]
 SEVEN = (*FIVE, "m6", "m7")

@@ -13,8 +13,8 @@ from apps.cluster.engine.reachability import PathWord
 from apps.cluster.engine.recurrence import Past
 from apps.cluster.engine.values import Finding, FindingKind, Member, PathState, Snapshot
 from apps.cluster.engine.weighing import Probes, weighed_paths
-from tests.cluster.engine.worlds import ETCD, FIVE
 from tests.support.examples import examples
+from tests.unit.cluster.engine.worlds import ETCD, FIVE
 
 PAIRS = [*permutations(FIVE, 2)]
 FOLLOWING = tuple(Member(name, leader="m1") for name in FIVE)

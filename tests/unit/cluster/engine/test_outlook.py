@@ -3,7 +3,7 @@
 import pytest
 
 from apps.cluster.engine.outlook import Outlook, outlook
-from tests.cluster.engine.worlds import FIVE, cluster, shapes
+from tests.unit.cluster.engine.worlds import FIVE, cluster, shapes
 
 CASES = {
     "nothing": (cluster(), (["m1"], [], "m1 is the leader, and all 5 members are connected.")),

@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from apps.cluster.engine.prediction import disruptors, is_contained, predict
 from apps.cluster.engine.values import Member, Pair, PathState, Snapshot, Variant
-from tests.cluster.engine.tiny_raft import TinyRaft
-from tests.cluster.engine.worlds import ETCD, FIVE, K23, STAR, VANILLA, cluster, ring, shapes
 from tests.support.examples import examples
+from tests.unit.cluster.engine.tiny_raft import TinyRaft
+from tests.unit.cluster.engine.worlds import ETCD, FIVE, K23, STAR, VANILLA, cluster, ring, shapes
 
 SEVEN = (*FIVE, "m6", "m7")
 

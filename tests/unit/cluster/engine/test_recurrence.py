@@ -5,7 +5,7 @@ from dataclasses import replace
 from apps.cluster.engine.diagnosis import diagnose
 from apps.cluster.engine.recurrence import Past
 from apps.cluster.engine.values import Finding, FindingKind, Variant
-from tests.cluster.engine.worlds import FIVE, cluster
+from tests.unit.cluster.engine.worlds import FIVE, cluster
 
 NOW_S = 1000.0
 OFF = Variant(pre_vote=False, check_quorum=True)

@@ -11,8 +11,8 @@ from apps.cluster.engine.prediction import is_linked
 from apps.cluster.engine.recurrence import Past
 from apps.cluster.engine.repairs import RepairKind, led_by, relays, repairs
 from apps.cluster.engine.values import Variant
-from tests.cluster.engine.worlds import FIVE, STAR, cluster, ring
 from tests.support.examples import examples
+from tests.unit.cluster.engine.worlds import FIVE, STAR, cluster, ring
 
 
 def _kinds(world: object) -> list[RepairKind]:

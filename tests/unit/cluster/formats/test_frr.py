@@ -9,7 +9,7 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.values import RoutedPort
 from apps.cluster.formats.frr import RULES_MAX, frr_configuration
 from nfvportal.lib.errors import InvalidInputError
-from tests.cluster.engine.routes.networks import network
+from tests.unit.cluster.engine.routes.networks import network
 
 EXPECTED = """\
 ip route 10.9.0.2/32 10.1.0.2 eth0 1

@@ -12,9 +12,9 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import ControlNetwork, Routes
 from apps.cluster.formats.openflow import openflow_files
-from tests.cluster.engine.routes.networks import K33, delay_ms
 from tests.support.open_vswitch import SCHEMA, OpenVSwitch, why_not
 from tests.support.waiting import PATIENCE_S
+from tests.unit.cluster.engine.routes.networks import K33, delay_ms
 
 MEMBER_PORT = 99
 FAILURES = ([], ["s1-s4#0"], ["s1-s4#0", "s1-s5#1"], ["s2-s4#3", "s3-s5#7"])

@@ -9,7 +9,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk import Store, StoreView, VersionConflictError
 from nfvportal.sdk.nf import Packet, Verdict
 from nfvportal.sdk.store.contract import Entry, Update
-from tests.package.installation import CHECKOUT
+from tests import CHECKOUT
 
 ETCD = {"backend": "etcd", "endpoints": ["https://127.0.0.1:1"]}
 BlockList = runpy.run_path(str(CHECKOUT / "examples/block_list/nfvportal_block_list/nf.py"))["BlockList"]

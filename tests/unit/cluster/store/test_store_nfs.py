@@ -9,9 +9,9 @@ from apps.cluster.models import DeploymentClient
 from apps.cluster.stores import nf_connection
 from nfvportal.sdk import Store, StoreAccessError
 from nfvportal.sdk.nf import NetworkFunction, Profile, Verdict
-from tests.chains.agent.packages.test_host import Bench, frame
 from tests.support.consensus import deployed
 from tests.support.nf_packages import write_distribution
+from tests.unit.chains.agent.packages.test_host import Bench, frame
 
 TRAP, OTHER = frame(23), frame(80)
 

@@ -9,7 +9,7 @@ from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.engine.packets.frames import FrameDecoder
 from apps.mptcp.engine.packets.records import COLUMNS, PacketRecords
 from apps.mptcp.engine.packets.report import DecodeReport
-from tests.mptcp.engine.decoder_twin import Frame, Row, row_of
+from tests.unit.mptcp.engine.decoder_twin import Frame, Row, row_of
 
 
 def rows_of(records: PacketRecords) -> list[Row]:

@@ -2,8 +2,8 @@
 
 from hypothesis import strategies as st
 
-from tests.mptcp.engine.decoder_twin import Frame
 from tests.support import mptcp_packets as make
+from tests.unit.mptcp.engine.decoder_twin import Frame
 
 u8s = st.integers(0, 255)
 u16s = st.integers(0, 65535)

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from apps.mptcp.engine.connections.associator import Associator
 from apps.mptcp.engine.packets.records import Has
 from apps.mptcp.engine.thresholds import AssociatorConfig
-from tests.mptcp.engine.association_twin import WHOLE, Part, Space, finals
 from tests.support.examples import examples
 from tests.support.mptcp_wire import SYN, Wire, partition
+from tests.unit.mptcp.engine.association_twin import WHOLE, Part, Space, finals
 
 TOLERANCE = 2
 CONFIG = AssociatorConfig(near_bytes=TOLERANCE, far_bytes=TOLERANCE)

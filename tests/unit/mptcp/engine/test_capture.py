@@ -13,13 +13,13 @@ from hypothesis import strategies as st
 from apps.mptcp.engine.packets import capture_blocks, ip_and_tcp
 from apps.mptcp.engine.packets.capture import CHUNK_BYTES, CaptureDecoder, read_capture, warm_up
 from apps.mptcp.engine.packets.records import PacketRecords
-from tests.mptcp.engine.decoder_twin import Frame
-from tests.mptcp.engine.decoding import capture_rows, rows_of, twin_rows
-from tests.mptcp.engine.packet_strategies import any_frames
 from tests.support import mptcp_containers as make
 from tests.support import mptcp_packets as packets
 from tests.support.examples import examples
 from tests.support.mptcp_containers import Seen
+from tests.unit.mptcp.engine.decoder_twin import Frame
+from tests.unit.mptcp.engine.decoding import capture_rows, rows_of, twin_rows
+from tests.unit.mptcp.engine.packet_strategies import any_frames
 
 DATA = packets.frame(packets.Segment(options=packets.dss(ack=1, dsn=2), payload=b"abcd"))
 FRAMES = [Seen(1_700_000_000_000_000 + index, DATA) for index in range(5)]

@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 
 from apps.mptcp.engine.packets import filters
 from apps.mptcp.engine.packets.records import COLUMNS, Has, PacketRecords, TcpFlag
-from tests.mptcp.engine.decoding import decode_frames
-from tests.mptcp.engine.packet_strategies import whole_frames
 from tests.support.examples import examples
+from tests.unit.mptcp.engine.decoding import decode_frames
+from tests.unit.mptcp.engine.packet_strategies import whole_frames
 
 
 def some_records(count: int, seed: int = 1) -> PacketRecords:

@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 
 from apps.mptcp.engine.packets.frames import FrameDecoder
 from apps.mptcp.engine.packets.records import Has, address_halves
-from tests.mptcp.engine.decoder_twin import Frame, Row, row_of
-from tests.mptcp.engine.decoding import decode_frames, twin_rows
-from tests.mptcp.engine.packet_strategies import any_frames, whole_frames
 from tests.support import mptcp_packets as make
 from tests.support.examples import examples
+from tests.unit.mptcp.engine.decoder_twin import Frame, Row, row_of
+from tests.unit.mptcp.engine.decoding import decode_frames, twin_rows
+from tests.unit.mptcp.engine.packet_strategies import any_frames, whole_frames
 
 V6 = make.Segment(src="2001:db8::1", dst="2001:db8::2")
 

@@ -8,12 +8,12 @@ from hypothesis import strategies as st
 
 from apps.mptcp.engine.packets import ipfix
 from apps.mptcp.engine.packets.ipfix import IpfixDecoder
-from tests.mptcp.engine.decoder_twin import Frame, Row
-from tests.mptcp.engine.decoding import rows_of, twin_rows
-from tests.mptcp.engine.packet_strategies import any_frames
 from tests.support import mptcp_containers as make
 from tests.support import mptcp_packets as packets
 from tests.support.examples import examples
+from tests.unit.mptcp.engine.decoder_twin import Frame, Row
+from tests.unit.mptcp.engine.decoding import rows_of, twin_rows
+from tests.unit.mptcp.engine.packet_strategies import any_frames
 
 SEGMENT = packets.Segment(options=packets.dss(ack=1, dsn=2), payload=b"abcd" * 300)
 DATA = packets.frame(SEGMENT)[:128]

@@ -8,11 +8,11 @@ from hypothesis import strategies as st
 from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.engine.packets.link_layers import RAW
 from apps.mptcp.engine.packets.sampled import SampledDecoder
-from tests.mptcp.engine.decoding import rows_of
 from tests.support import mptcp_containers as make
 from tests.support import mptcp_packets as packets
 from tests.support.examples import examples
 from tests.support.mptcp_containers import Seen
+from tests.unit.mptcp.engine.decoding import rows_of
 
 FILE_HEADER_BYTES = 24
 ORDER = "<" if sys.byteorder == "little" else ">"

@@ -6,13 +6,13 @@ from hypothesis import strategies as st
 
 from apps.mptcp.engine.packets.records import PacketRecords
 from apps.mptcp.engine.packets.sflow import SflowDecoder
-from tests.mptcp.engine.decoder_twin import Frame, Row
-from tests.mptcp.engine.decoding import rows_of, twin_rows
-from tests.mptcp.engine.packet_strategies import any_frames
 from tests.support import mptcp_containers as make
 from tests.support import mptcp_packets as packets
 from tests.support.examples import examples
 from tests.support.mptcp_containers import Seen
+from tests.unit.mptcp.engine.decoder_twin import Frame, Row
+from tests.unit.mptcp.engine.decoding import rows_of, twin_rows
+from tests.unit.mptcp.engine.packet_strategies import any_frames
 
 DATA = packets.frame(packets.Segment(options=packets.dss(ack=1, dsn=2), payload=b"abcd" * 300))
 SEEN = Seen(0, DATA).cut(128)

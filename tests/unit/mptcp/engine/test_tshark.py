@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from apps.mptcp.engine.packets.records import address_halves
-from tests.mptcp.engine.decoding import capture_rows
 from tests.support import mptcp_containers as make
 from tests.support import mptcp_packets as packets
 from tests.support.mptcp_containers import Seen
+from tests.unit.mptcp.engine.decoding import capture_rows
 
 pytestmark = pytest.mark.skipif(shutil.which("tshark") is None, reason="tshark is not installed")
 

@@ -11,11 +11,11 @@ from apps.mptcp.engine.packets.counts import COUNT_KINDS
 from apps.mptcp.engine.packets.ip_and_tcp import FRAME_FIELDS, read_usual_frames
 from apps.mptcp.engine.packets.records import RECORD
 from nfvportal.plane.jit.kernels import compiled
-from tests.mptcp.engine.decoder_twin import Frame
-from tests.mptcp.engine.decoding import decode_frames, twin_rows
-from tests.mptcp.engine.packet_strategies import u8s, u16s, u32s, v4s
 from tests.support import mptcp_packets as make
 from tests.support.examples import examples
+from tests.unit.mptcp.engine.decoder_twin import Frame
+from tests.unit.mptcp.engine.decoding import decode_frames, twin_rows
+from tests.unit.mptcp.engine.packet_strategies import u8s, u16s, u32s, v4s
 
 TIMESTAMP = b"\1\1\x08\x0a" + bytes(range(8))
 ENDS = (b"", b"\1\1", b"\0\0", b"\1\0", b"\1" * 4, b"\4\2", b"\1\1\1")

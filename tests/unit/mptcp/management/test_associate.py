@@ -16,6 +16,7 @@ from django.core.management import call_command
 
 from apps.mptcp.formats.capture_files import FileReport, answer_lines, associate_files
 from apps.mptcp.formats.capture_options import CaptureOptions
+from tests import CHECKOUT
 from tests.support import mptcp_packets as packets
 from tests.support.commands import without_portal
 from tests.support.mptcp_containers import Seen, block, enhanced, pcap, pcapng, section
@@ -23,7 +24,6 @@ from tests.support.mptcp_packets import Segment
 
 pytestmark = pytest.mark.slow
 
-ROOT = Path(__file__).resolve().parents[3]
 KEY, PEER_KEY = 0x1122334455667788, 0x99AABBCCDDEEFF00
 PORTS = (40_001, 40_002, 40_003)
 BIG_BYTES = 1 << 30
@@ -173,7 +173,7 @@ def test_a_compressed_capture_and_the_standard_input(tmp_path: Path, capture: Pa
     command = [sys.executable, "manage.py", "associate", "-", "--json"]
     with capture.open("rb") as plain:
         done = subprocess.run(
-            command, cwd=ROOT, env=environment(tmp_path), stdin=plain, capture_output=True, check=True
+            command, cwd=CHECKOUT, env=environment(tmp_path), stdin=plain, capture_output=True, check=True
         )
     assert groups(json.loads(done.stdout)) == [list(PORTS), [41_001, 41_002]]
 
@@ -241,7 +241,7 @@ def test_a_file_larger_than_the_memory_it_may_use(tmp_path: Path) -> None:
     reader, writer = os.pipe()
     command = [sys.executable, "manage.py", "associate", "/dev/stdin", "--json"]
     process = subprocess.Popen(
-        command, cwd=ROOT, env=environment(tmp_path), stdin=reader, stdout=subprocess.PIPE, text=True,
+        command, cwd=CHECKOUT, env=environment(tmp_path), stdin=reader, stdout=subprocess.PIPE, text=True,
         preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES)),
     )  # fmt: skip
     os.close(reader)

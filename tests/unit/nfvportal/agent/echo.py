@@ -9,7 +9,7 @@ from nfvportal.agent.role import RoleContext
 from nfvportal.agent.roles import ROLES
 from nfvportal.lib.errors import InvalidInputError
 
-ECHO = {"test.echo": f"{__name__ if __name__ != '__main__' else 'tests.nfvportal.agent.echo'}:Echo"}
+ECHO = {"test.echo": f"{__name__ if __name__ != '__main__' else 'tests.unit.nfvportal.agent.echo'}:Echo"}
 
 
 class Echo:

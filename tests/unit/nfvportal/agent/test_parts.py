@@ -25,8 +25,8 @@ from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import AgentOptions
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
-from tests.nfvportal.agent.echo import ECHO
 from tests.support.web import eventually
+from tests.unit.nfvportal.agent.echo import ECHO
 
 
 @given(st.integers(), st.floats(0.01, 1), st.floats(1, 60))

@@ -11,10 +11,9 @@ from typing import Any
 
 import pytest
 
+from tests import CHECKOUT
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
-
-CHECKOUT = Path(__file__).resolve().parents[3]
 
 
 def _journal(state_dir: Path, count: int) -> list[dict[str, Any]]:
@@ -31,7 +30,7 @@ def _want(state_dir: Path, revision: int, spec: dict[str, Any]) -> None:
 def agent(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
     _want(tmp_path, 1, {"events": 2, "samples": {"at_s": [1.0]}})
     process = subprocess.Popen(
-        [sys.executable, "-m", "tests.nfvportal.agent.echo", "--device", "gw-a", "--portal", "none", "--state-dir",
+        [sys.executable, "-m", "tests.unit.nfvportal.agent.echo", "--device", "gw-a", "--portal", "none", "--state-dir",
          str(tmp_path), "--roles", "test.echo", "--journal"], cwd=CHECKOUT,
     )  # fmt: skip
     yield process

@@ -1,7 +1,6 @@
 """Rules over REST and in configuration files."""
 
 import re
-from pathlib import Path
 
 import pytest
 import yaml
@@ -10,6 +9,7 @@ from nfvportal.audit.models import AuditEntry
 from nfvportal.automation.models import Rule
 from nfvportal.automation.services import rules_seed
 from nfvportal.plugins.registry import registry
+from tests import CHECKOUT
 from tests.support.automation import RULE, deliver, publish, rule_make
 from tests.support.configuration import apply, assert_no_change, exported, rejected
 from tests.support.people import token_client
@@ -91,7 +91,7 @@ def test_shipped_rules_are_seeded_once_and_round_trip():
 
 def test_example_of_the_manual_applies():
     rules_seed()
-    page = (Path(__file__).parents[3] / "docs/automation.md").read_text()
+    page = (CHECKOUT / "docs/automation.md").read_text()
     document = yaml.safe_load(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])
     assert len(apply(document)) == 2
     assert_no_change(document)

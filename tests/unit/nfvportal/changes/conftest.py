@@ -7,7 +7,7 @@ from nfvportal.config.models import ChangeSet
 from tests.support.configuration import apply
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
-from tests.wan.test_lan import admin, branch_add  # noqa: F401
+from tests.unit.wan.test_lan import admin, branch_add  # noqa: F401
 
 SHOP = "/wan/gateways/shop-gw"
 

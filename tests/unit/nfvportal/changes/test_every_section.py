@@ -18,12 +18,12 @@ from nfvportal.config.section import Edit, object_url, section_named
 from nfvportal.config.services import config_export
 from nfvportal.inventory.seeds import seed_demo
 from nfvportal.plugins.registry import registry
-from tests.changes.conftest import restricted, revert_page
-from tests.nfvportal.route_rules import BY_SITE, REST
-from tests.plugins import test_app_configuration as filled
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
+from tests.unit.nfvportal.changes.conftest import restricted, revert_page
+from tests.unit.nfvportal.plugins import test_app_configuration as filled
+from tests.unit.nfvportal.route_rules import BY_SITE, REST
 
 # Section -> the key of an object, a field, and two new values.
 CASES = {

@@ -15,10 +15,10 @@ from nfvportal.config.models import ChangeSet
 from nfvportal.config.section import object_url
 from nfvportal.config.services import config_export
 from nfvportal.inventory.models import Link
-from tests.changes.conftest import SHOP, revert_page
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
-from tests.wan.test_lan import GUESTS, add, device, lan_of
+from tests.unit.nfvportal.changes.conftest import SHOP, revert_page
+from tests.unit.wan.test_lan import GUESTS, add, device, lan_of
 
 pytestmark = pytest.mark.slow
 

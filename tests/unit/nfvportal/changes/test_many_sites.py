@@ -1,4 +1,4 @@
-"""Staged changes without agents, and maintenance by tag. ``tests/shop/test_changes.py`` has real agents."""
+"""Staged changes without agents, and maintenance by tag. ``tests/system/shop/test_changes.py`` has real agents."""
 
 import re
 from datetime import UTC, datetime, timedelta
@@ -16,10 +16,10 @@ from nfvportal.jobs.runner import run_job
 from nfvportal.lib import wire
 from nfvportal.notices.models import Silence
 from nfvportal.notices.recurrence import occurrences
-from tests.changes.conftest import SHOP, revert_page
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
-from tests.wan.test_lan import branch_add, device, lan_of
+from tests.unit.nfvportal.changes.conftest import SHOP, revert_page
+from tests.unit.wan.test_lan import branch_add, device, lan_of
 
 
 def roll_out(page, monkeypatch, after_stage=lambda: None):

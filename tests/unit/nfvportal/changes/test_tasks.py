@@ -9,11 +9,11 @@ from nfvportal.config.section import object_url
 from nfvportal.config.services import config_export
 from nfvportal.inventory.models import Link
 from nfvportal.inventory.services import device_authenticate, device_token_rotate
-from tests.changes.conftest import SHOP, revert_page
 from tests.support.configuration import apply
 from tests.support.form_pages import FormPage
-from tests.wan.branches import device_make
-from tests.wan.test_lan import GUESTS, add, device, lan_of, pairs_of
+from tests.unit.nfvportal.changes.conftest import SHOP, revert_page
+from tests.unit.wan.branches import device_make
+from tests.unit.wan.test_lan import GUESTS, add, device, lan_of, pairs_of
 
 pytestmark = pytest.mark.slow
 

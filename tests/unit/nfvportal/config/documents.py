@@ -1,16 +1,14 @@
 """Documents and shortcuts for the tests of configuration as code."""
 
-from pathlib import Path
-
 import pytest
 
 from nfvportal.config.bundle import bundle_read
 from nfvportal.config.outcome import ConfigError
 from nfvportal.config.render import document_yaml
 from nfvportal.config.services import config_apply, config_export
+from tests import CHECKOUT
 
-ROOT = Path(__file__).resolve().parents[3]
-EXAMPLES = ROOT / "examples" / "config"
+EXAMPLES = CHECKOUT / "examples" / "config"
 PASSWORD = "correct-horse-battery"
 MAIL = f"mailtos://noc:{PASSWORD}@mail.example.net?to=noc@example.net"
 NETWORK = """\

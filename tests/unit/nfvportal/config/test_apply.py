@@ -14,7 +14,7 @@ from nfvportal.inventory.models import Device, DeviceMark, Interface, Link, Site
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.notices.models import Silence
 from nfvportal.plugins.registry import registry
-from tests.nfvportal.config.documents import NETWORK, apply, branches, changed, errors, exported
+from tests.unit.nfvportal.config.documents import NETWORK, apply, branches, changed, errors, exported
 
 pytestmark = pytest.mark.django_db
 WINDOW = "maintenance_windows: [{reason: work, site: porto, starts_at: %s, ends_at: 2030-01-02T00:00Z}]\n"

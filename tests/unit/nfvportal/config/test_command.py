@@ -14,7 +14,7 @@ from nfvportal.inputs.documents import read_document
 from nfvportal.inventory.models import Site
 from nfvportal.notices.models import Recipient
 from nfvportal.plugins.registry import registry
-from tests.nfvportal.config.documents import EXAMPLES, MAIL, NETWORK, ROOT
+from tests.unit.nfvportal.config.documents import EXAMPLES, MAIL, NETWORK, ROOT
 
 pytestmark = pytest.mark.django_db
 

@@ -5,7 +5,7 @@ import pytest
 from nfvportal.audit.models import AuditEntry
 from nfvportal.config.render import outcome_text
 from nfvportal.notices.models import Recipient
-from tests.nfvportal.config.documents import MAIL, PASSWORD, apply, errors, exported
+from tests.unit.nfvportal.config.documents import MAIL, PASSWORD, apply, errors, exported
 
 pytestmark = pytest.mark.django_db
 

@@ -7,9 +7,9 @@ from django.contrib.auth.models import User
 from nfvportal.accounts.access import Role, role_of, sites_of
 from nfvportal.accounts.services import user_for_token
 from nfvportal.inventory.models import Site
-from tests.nfvportal.config.documents import apply, changed, errors, exported
 from tests.support.people import token_make
 from tests.support.web import user_make
+from tests.unit.nfvportal.config.documents import apply, changed, errors, exported
 
 pytestmark = pytest.mark.django_db
 

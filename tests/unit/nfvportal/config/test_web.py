@@ -13,8 +13,8 @@ from nfvportal.inventory.models import Site
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from nfvportal.notices.models import Recipient
-from tests.nfvportal.config.documents import MAIL, NETWORK, PASSWORD, apply, exported
 from tests.support.people import session_client, token_client
+from tests.unit.nfvportal.config.documents import MAIL, NETWORK, PASSWORD, apply, exported
 
 pytestmark = pytest.mark.django_db
 API = "/api/v1/config/"

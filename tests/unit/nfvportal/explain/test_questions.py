@@ -10,8 +10,9 @@ from nfvportal.inventory.agent_messages import NoAnswerError, Question
 from nfvportal.lib import wire
 from nfvportal.linux.trace_records import Packet
 from nfvportal.southbound.session import DeliverAnswer, Ignore, Send
-from tests.nfvportal.agent.echo import Echo
-from tests.nfvportal.southbound.test_agent_portal import (  # noqa: F401 (fixtures)
+from tests.support.web import in_database
+from tests.unit.nfvportal.agent.echo import Echo
+from tests.unit.nfvportal.southbound.test_agent_portal import (  # noqa: F401 (fixtures)
     _applied,
     _device,
     _status,
@@ -21,8 +22,7 @@ from tests.nfvportal.southbound.test_agent_portal import (  # noqa: F401 (fixtur
     server,
     token,
 )
-from tests.nfvportal.southbound.test_session import _open
-from tests.support.web import in_database
+from tests.unit.nfvportal.southbound.test_session import _open
 
 
 def test_only_the_first_answer_to_an_open_question_is_delivered():

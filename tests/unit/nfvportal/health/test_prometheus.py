@@ -13,12 +13,13 @@ from prometheus_client import generate_latest
 from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
 from nfvportal.health.metrics import network_families, network_metrics
 from nfvportal.inventory.models import Link
+from tests import CHECKOUT
 from tests.support.alarms import alarm_make
 from tests.support.people import token_client
 
 pytestmark = pytest.mark.slow
 
-RULES = Path(__file__).parents[3] / "nfvportal/health/prometheus_rules.yml"
+RULES = CHECKOUT / "nfvportal/health/prometheus_rules.yml"
 TESTS = Path(__file__).with_name("prometheus_rules_test.yml")
 
 

@@ -33,7 +33,7 @@ from tests.support.chains import fabric_make, plan_of, runnable
 from tests.support.examples import examples
 from tests.support.mptcp_rows import connections_make, gateway_make
 from tests.support.mptcp_scene import whole
-from tests.wan.branches import PROVIDERS, branches_enter, headquarters_make
+from tests.unit.wan.branches import PROVIDERS, branches_enter, headquarters_make
 
 ROLES = sorted(SPECS)
 STEPS = 40

@@ -27,14 +27,14 @@ from nfvportal.inventory.sessions import device_identify
 from nfvportal.jobs import services as jobs
 from nfvportal.notices.models import Recipient, Silence
 from nfvportal.plugins.registry import registry
-from tests.slices.network import MONITOR, create, links_measure, reserved, settle
 from tests.support.alarms import alarm_make
 from tests.support.chains import box_make, deployed, fabric_make, runnable
 from tests.support.devices import desired_spec
 from tests.support.mptcp_rows import gateway_make
 from tests.support.people import session_client
 from tests.support.web import user_make
-from tests.wan.branches import branches_make, device_make, headquarters_make
+from tests.unit.slices.network import MONITOR, create, links_measure, reserved, settle
+from tests.unit.wan.branches import branches_make, device_make, headquarters_make
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 UNINSTALL = "sudo nfvportal-agent uninstall"

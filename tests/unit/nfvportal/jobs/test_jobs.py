@@ -21,7 +21,9 @@ pytestmark = pytest.mark.django_db(transaction=True)
 @pytest.fixture(autouse=True)
 def _kinds(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("count", "refuse", "crash", "cancelled_half_way", "taken_over"):
-        monkeypatch.setitem(JOB_KINDS, f"test.{name}", JobKind(f"tests.nfvportal.jobs.work:{name}", name))
+        monkeypatch.setitem(
+            JOB_KINDS, f"test.{name}", JobKind(f"tests.unit.nfvportal.jobs.work:{name}", name)
+        )
     # No worker listens in these tests: what would reach Celery is collected instead of piling up in the broker.
     sent: list[Job] = []
     monkeypatch.setattr(services, "enqueue", sent.append)

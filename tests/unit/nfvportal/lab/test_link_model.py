@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from nfvportal.lab.link_model import NEVER_S
 from nfvportal.lab.topology import LinkShape
 from nfvportal.lab.traces import FRAME_BYTES
-from tests.lab.direction import LinkDirection
-from tests.lab.link_twin import Twin, TwinFrame
 from tests.support.examples import examples
+from tests.unit.nfvportal.lab.direction import LinkDirection
+from tests.unit.nfvportal.lab.link_twin import Twin, TwinFrame
 
 # A busy machine is no finding: only what the code does counts.
 CALM = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])

@@ -1,6 +1,6 @@
 import pytest
 
-from tests.nfvportal.netbox.mock import NetBox
+from tests.unit.nfvportal.netbox.mock import NetBox
 
 
 @pytest.fixture

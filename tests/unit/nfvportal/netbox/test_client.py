@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.netbox import client
 from nfvportal.netbox.client import Client, NetBoxError
-from tests.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, NetBox
+from tests.unit.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, NetBox
 
 
 def site_ids(url, token=V1_TOKEN, ca_certificate=""):

@@ -10,8 +10,8 @@ from nfvportal.audit.models import AuditEntry
 from nfvportal.config.services import config_export
 from nfvportal.inventory.models import Device, Interface, Link, Site
 from nfvportal.netbox.models import Source
-from tests.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, two_sites
 from tests.support.configuration import apply, traces
+from tests.unit.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, two_sites
 
 pytestmark = pytest.mark.django_db
 

@@ -5,7 +5,7 @@ import pytest
 from nfvportal.netbox.client import NetBoxError
 from nfvportal.netbox.imports import source_read
 from nfvportal.netbox.models import Source
-from tests.nfvportal.netbox.mock import V1_TOKEN, NetBox, two_sites
+from tests.unit.nfvportal.netbox.mock import V1_TOKEN, NetBox, two_sites
 
 
 @pytest.fixture(params=["3.7", "4.7"])

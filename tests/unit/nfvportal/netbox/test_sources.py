@@ -14,10 +14,10 @@ from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from nfvportal.netbox.models import Source
 from nfvportal.netbox.schedule import schedule_sweep
-from tests.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, two_sites
 from tests.support.configuration import apply, assert_no_change, exported, rejected, traces
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client, token_client
+from tests.unit.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, two_sites
 
 pytestmark = pytest.mark.django_db
 API = "/api/v1/netbox/sources/"

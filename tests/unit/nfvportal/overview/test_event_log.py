@@ -2,7 +2,6 @@
 
 import re
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,13 +11,13 @@ from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
 from nfvportal.events.words import EVENT_TYPES, event_sentence
 from nfvportal.plugins.registry import registry
+from tests import CHECKOUT
 from tests.support.nights import night_make, sites_make
 from tests.support.people import session_client
 
 TOLD = re.compile(
     r'(?:emit|_emit|_log|_note|_tell|_event_about)\(\s*(?:\w+, )?"(\w+\.[\w.]+)"|\btype="(\w+\.\w+)"'
 )
-CHECKOUT = Path(__file__).resolve().parents[3]
 
 
 def event_make(at: datetime | None = None, **fields: Any) -> Event:

@@ -24,11 +24,11 @@ from nfvportal.overview.tiles import sparkline
 from nfvportal.plugins import Chart
 from nfvportal.plugins.registry import registry
 from nfvportal.workers.queues import QUEUES
-from tests.nfvportal.overview.extra_app import FAULTS, HERE, text_of
 from tests.support.alarms import alarm_make
 from tests.support.nights import links_make, night_make, pairs_make, sites_make
 from tests.support.people import session_client
 from tests.support.tables import tables_analyze
+from tests.unit.nfvportal.overview.extra_app import FAULTS, HERE, text_of
 
 pytestmark = pytest.mark.django_db
 CALLS_MAX = 1_000_000  # function calls for the page with 2,000 sites; it needs about a third of that

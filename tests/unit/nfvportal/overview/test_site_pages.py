@@ -8,10 +8,10 @@ from django.test import Client
 
 from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.models import Site
-from tests.nfvportal.overview.extra_app import FAULTS, HERE, text_of
 from tests.support.alarms import alarm_make
 from tests.support.nights import links_make, night_make, sites_make
 from tests.support.people import session_client
+from tests.unit.nfvportal.overview.extra_app import FAULTS, HERE, text_of
 
 pytestmark = pytest.mark.django_db
 

@@ -10,9 +10,9 @@ import pytest
 
 from nfvportal.plane.jit import builds, cache, directory, progress
 from nfvportal.plane.sources import source_digest
+from tests import CHECKOUT
 from tests.support.waiting import wait_until
 
-ROOT = Path(__file__).resolve().parents[3]
 SCALING = """
 from apps.demo import constants
 from nfvportal.plane.jit.kernels import inlined
@@ -57,9 +57,9 @@ print(warming.of_pair(warming.Pair(3, 4)), "numba.cpython.unicode" in sys.module
 def install(folder):
     """Copy the pipeline and a small kernel set into a folder that is no checkout."""
     shutil.copytree(
-        ROOT / "nfvportal/plane", folder / "nfvportal/plane", ignore=shutil.ignore_patterns("__pycache__")
+        CHECKOUT / "nfvportal/plane", folder / "nfvportal/plane", ignore=shutil.ignore_patterns("__pycache__")
     )
-    shutil.copytree(ROOT / "nfvportal/conf", folder / "nfvportal/conf")
+    shutil.copytree(CHECKOUT / "nfvportal/conf", folder / "nfvportal/conf")
     (folder / "apps/demo").mkdir(parents=True)
     for package in ("nfvportal", "apps", "apps/demo"):
         (folder / package / "__init__.py").touch()
@@ -113,7 +113,7 @@ def test_the_cache_directory_is_the_first_that_is_writable(tmp_path):
     variables["NFV_CACHE_DIR"] = blocked
     assert chosen() == tmp_path / "NUMBA_CACHE_DIR/nfvportal"
     del variables["NUMBA_CACHE_DIR"]
-    assert chosen(ROOT) == ROOT / "__pycache__/kernels"
+    assert chosen(CHECKOUT) == CHECKOUT / "__pycache__/kernels"
     assert chosen() == tmp_path / "XDG_CACHE_HOME/nfvportal"
     del variables["XDG_CACHE_HOME"]
     assert chosen() == tmp_path / "HOME/.cache/nfvportal"

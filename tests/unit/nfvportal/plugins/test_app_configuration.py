@@ -51,7 +51,7 @@ from tests.support.configuration import EXAMPLES, apply, assert_no_change, examp
 from tests.support.consensus import client_make
 from tests.support.etcd import Authority
 from tests.support.services import _test_database_url
-from tests.wan.branches import device_make
+from tests.unit.wan.branches import device_make
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 PAIR_OPTIONS = {

@@ -2,7 +2,6 @@
 
 import re
 import tomllib
-from pathlib import Path
 from pkgutil import resolve_name
 
 import pytest
@@ -19,9 +18,10 @@ from nfvportal.manifest import MANIFEST
 from nfvportal.plugins import AlarmKind, AppManifest, Periodic, Topic, discovery
 from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, manifest_of
 from nfvportal.plugins.registry import Registry, registry
+from tests import CHECKOUT
 from tests.support.demo import pair  # noqa: F401
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = CHECKOUT
 MISNAMED = AppManifest(name="other", title="Other")
 
 

@@ -15,7 +15,7 @@ from nfvportal.audit.models import AuditEntry
 from nfvportal.servers.keys import KeyMismatchError, has_several_servers, server_register
 from nfvportal.servers.models import KeyFingerprint
 from nfvportal.supervise.paths import Paths
-from tests.support.services import CHECKOUT
+from tests import CHECKOUT
 
 pytestmark = pytest.mark.django_db
 OLD, NEW = (Fernet.generate_key().decode() for _ in range(2))

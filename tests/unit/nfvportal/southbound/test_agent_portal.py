@@ -35,9 +35,9 @@ from nfvportal.lib import wire
 from nfvportal.linux.capabilities import CAPABILITIES, kernel_capabilities
 from nfvportal.plugins import AgentRole
 from nfvportal.southbound.refusals import RefusalBrake
-from tests.nfvportal.agent.echo import ECHO
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, eventually, in_database, web_serve
+from tests.unit.nfvportal.agent.echo import ECHO
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HELLO = {

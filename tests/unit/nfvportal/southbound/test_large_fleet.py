@@ -9,7 +9,8 @@ from nfvportal.agent.spool import Spool
 from nfvportal.inventory import consumers
 from nfvportal.inventory.leases import lease_request
 from nfvportal.inventory.models import QueuedSummary
-from tests.nfvportal.southbound.test_agent_portal import (
+from tests.support.web import eventually, in_database
+from tests.unit.nfvportal.southbound.test_agent_portal import (
     _applied,
     _device,
     _status,
@@ -20,7 +21,6 @@ from tests.nfvportal.southbound.test_agent_portal import (
     server,
     token,
 )
-from tests.support.web import eventually, in_database
 
 
 async def test_summaries_on_disk_arrive_once_and_in_order(server, token, tmp_path):

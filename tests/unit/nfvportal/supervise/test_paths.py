@@ -8,12 +8,13 @@ from nfvportal.conf import layout
 from nfvportal.supervise.errors import SuperviseError
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.paths import RUN_DIR_MAX_BYTES, Paths
+from tests import CHECKOUT
 
 SOCKET_PATH_MAX_BYTES = 107
 
 
 def test_defaults_lie_in_the_checkout() -> None:
-    assert Paths.from_env({}).state == Path(__file__).resolve().parents[2] / "var"
+    assert Paths.from_env({}).state == CHECKOUT / "var"
     assert Paths.from_env({"NFV_STATE_DIR": "/srv/portal"}).run == Path("/srv/portal/run")
 
 

@@ -23,9 +23,9 @@ from nfvportal.supervise.children import ProcessSpec
 from nfvportal.supervise.management.commands.install import Command
 from nfvportal.supervise.supervisor import Supervisor
 from nfvportal.supervise.tether import tether
-from tests.compatibility.history import CHECKOUT
-from tests.compatibility.stored.installation import Installation, database_url, query
+from tests import CHECKOUT
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.system.upgrades.installation import Installation, database_url, query
 
 # Ends only after its progress line was seen: the test creates the file when it sees the line.
 TASK = """

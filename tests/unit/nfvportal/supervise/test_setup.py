@@ -11,19 +11,19 @@ from types import ModuleType
 import pytest
 
 from nfvportal.plugins.registry import registry
+from tests import CHECKOUT
 
-ROOT = Path(__file__).resolve().parents[2]
 LOCKS = ("base", "dev", "node", "lock")
 
 
 def pins(name: str) -> set[str]:
-    text = (ROOT / "requirements" / f"{name}.txt").read_text()
+    text = (CHECKOUT / "requirements" / f"{name}.txt").read_text()
     return {line.removesuffix(" \\") for line in text.splitlines() if re.match(r"[a-z0-9]", line)}
 
 
 @pytest.mark.parametrize("name", LOCKS)
 def test_every_pin_has_a_hash_and_no_lock_names_a_host(name: str) -> None:
-    text = (ROOT / "requirements" / f"{name}.txt").read_text()
+    text = (CHECKOUT / "requirements" / f"{name}.txt").read_text()
     entries = re.split(r"\n(?=[a-z0-9])", text.split("\n", 2)[2])
     assert entries
     for entry in entries:
@@ -45,7 +45,7 @@ def test_psycopg_3_stays_out(name: str) -> None:
 
 @pytest.mark.parametrize("folder", [".", "tools/javascript"])
 def test_npm_locks_have_hashes_and_no_addresses(folder: str) -> None:
-    text = (ROOT / folder / "package-lock.json").read_text()
+    text = (CHECKOUT / folder / "package-lock.json").read_text()
     packages = {name: entry for name, entry in json.loads(text)["packages"].items() if name}
     assert packages
     for entry in packages.values():
@@ -59,7 +59,7 @@ def test_set_up_script_needs_the_standard_library_only() -> None:
         "import runpy, sys; runpy.run_path(sys.argv[1], run_name='checked');"
         "print(*{name.split('.')[0] for name in sys.modules})"
     )
-    script = ROOT / "nfvportal" / "supervise" / "setup.py"
+    script = CHECKOUT / "nfvportal" / "supervise" / "setup.py"
     answer = subprocess.run(
         [sys.executable, "-I", "-S", "-c", code, str(script)], check=True, text=True, capture_output=True
     )
@@ -67,16 +67,16 @@ def test_set_up_script_needs_the_standard_library_only() -> None:
 
 
 def test_make_help_lists_every_target() -> None:
-    makefile = (ROOT / "Makefile").read_text()
+    makefile = (CHECKOUT / "Makefile").read_text()
     targets = re.findall(r"^([a-z-]+):.*##", makefile, flags=re.MULTILINE)
-    answer = subprocess.run(["make", "-s", "help"], cwd=ROOT, check=True, text=True, capture_output=True)
+    answer = subprocess.run(["make", "-s", "help"], cwd=CHECKOUT, check=True, text=True, capture_output=True)
     assert {line.split()[0] for line in answer.stdout.splitlines()} == set(targets)
     assert {"setup", "run", "test", "check", "bench", "paper", "clean"} <= set(targets)
 
 
 def load_setup() -> ModuleType:
     spec = importlib.util.spec_from_file_location(
-        "setup_script", ROOT / "nfvportal" / "supervise" / "setup.py"
+        "setup_script", CHECKOUT / "nfvportal" / "supervise" / "setup.py"
     )
     assert spec is not None
     assert spec.loader is not None
@@ -193,7 +193,9 @@ def test_failed_step_shows_the_end_of_what_it_said() -> None:
 
 def test_wrong_use_is_told() -> None:
     answer = subprocess.run(
-        ["sh", str(ROOT / "nfvportal" / "supervise" / "setup.sh"), "nonsense"], text=True, capture_output=True
+        ["sh", str(CHECKOUT / "nfvportal" / "supervise" / "setup.sh"), "nonsense"],
+        text=True,
+        capture_output=True,
     )
     assert answer.returncode == 2
     assert "run|test|vm|loops|lock|clean" in answer.stderr

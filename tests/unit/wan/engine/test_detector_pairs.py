@@ -11,7 +11,7 @@ from apps.wan.engine.detector import DetectorConfig, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
 from apps.wan.engine.watched_link import SLOWER_FOR_S
 from tests.support.examples import examples
-from tests.wan.engine.two_gateways import (
+from tests.unit.wan.engine.two_gateways import (
     OFFSET_S,
     STEP_S,
     Cut,

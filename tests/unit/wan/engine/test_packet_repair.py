@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from apps.wan.engine.packet_repair import PIECE_BYTES, as_on_wire, stamped, stamps_of
 from apps.wan.engine.unacknowledged import LAYOUTS, data_of
-from tests.wan.engine.test_unacknowledged import segment
+from tests.unit.wan.engine.test_unacknowledged import segment
 
 TCP_BYTES = 32
 

@@ -4,7 +4,7 @@ import pytest
 
 from apps.wan.engine.detector import DetectorConfig
 from apps.wan.engine.probe_pace import IDLE_STEPS_S, idle_detection_s, idle_interval_s, probing_gb
-from tests.wan.engine.two_gateways import Cut, Lives, Restart, World, simulate
+from tests.unit.wan.engine.two_gateways import Cut, Lives, Restart, World, simulate
 
 CONFIG = DetectorConfig(hold_base_s=0.2, hold_max_s=1.0)
 BRANCH = {"fiber": (0.005, 0.005), "lte": (0.030, 0.030)}

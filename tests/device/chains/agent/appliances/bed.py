@@ -13,11 +13,11 @@ from apps.chains.engine.appliances import BARRIER, BRIDGE, as_planned
 from apps.chains.engine.chain import NfInstance, ServiceTime
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
-from tests.chains.agent.attachment.box import DENIED_PORT, ROUTER, UPLINK
-from tests.chains.agent.test_plane_in_lab import chain_of
-from tests.nfvportal.agent.in_namespace import ip
+from tests.device.chains.agent.attachment.box import DENIED_PORT, ROUTER, UPLINK
+from tests.device.chains.agent.test_plane_in_lab import chain_of
 from tests.support.journal import journal_of
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.agent.in_namespace import ip
 
 FILE = random.Random(1).randbytes(3_000_000)
 FILE_DIGEST = hashlib.sha256(FILE).hexdigest()

@@ -17,7 +17,7 @@ from nfvportal.lab.bring_up import require_tools
 from nfvportal.linux.descriptors import readable
 from nfvportal.linux.syscalls import inside_network
 from nfvportal.plane.packet_socket import PacketSocket, received_by
-from tests.chains.agent.appliances.bed import (
+from tests.device.chains.agent.appliances.bed import (
     FILE,
     FILE_DIGEST,
     Machine,
@@ -27,7 +27,7 @@ from tests.chains.agent.appliances.bed import (
     serve,
     wait_for_health,
 )
-from tests.chains.agent.attachment.box import (
+from tests.device.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,
     DENIED_PORT,
@@ -39,11 +39,11 @@ from tests.chains.agent.attachment.box import (
     _socket,
     running_box,
 )
-from tests.chains.agent.attachment.test_inline import NAT, PUBLIC
-from tests.chains.agent.foreign_bed import skip_without_rewriting, with_tool
-from tests.nfvportal.agent.in_namespace import ip
+from tests.device.chains.agent.attachment.test_inline import NAT, PUBLIC
+from tests.device.chains.agent.foreign_bed import skip_without_rewriting, with_tool
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.agent.in_namespace import ip
 
 pytestmark = pytest.mark.lab
 PASSES, TIMES_OUT, IS_REFUSED = (0, FILE_DIGEST, ""), (28, "", ""), (7, "", "")

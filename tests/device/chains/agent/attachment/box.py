@@ -24,12 +24,12 @@ from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.formats.device_spec import SPLIT_BY
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
-from tests.chains.agent.test_plane_in_lab import in_sequence
-from tests.nfvportal.agent.in_namespace import ip
+from tests.device.chains.agent.test_plane_in_lab import in_sequence
 from tests.support.journal import journal_of
 from tests.support.rack import MACS, SERVERS, Rack, Run
 from tests.support.transfer import exchange
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.nfvportal.agent.in_namespace import ip
 
 ROLE = "chains.classifier"
 CLIENT, CLIENT_6, ROUTER, ROUTER_6 = "10.1.0.10", "2001:db8:1::10", "10.1.0.1", "2001:db8:1::1"

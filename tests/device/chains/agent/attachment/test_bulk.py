@@ -14,15 +14,15 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import TCP, UDP
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.linux.syscalls import CLONE_NEWNET, CLONE_NEWUSER, inside_network, unshare
-from tests.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6, running_box
-from tests.chains.agent.attachment.test_inline import NAT, PUBLIC
-from tests.chains.agent.attachment.wire import Wire
-from tests.chains.agent.test_plane_in_lab import ONE, chain_of
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6, running_box
+from tests.device.chains.agent.attachment.test_inline import NAT, PUBLIC
+from tests.device.chains.agent.attachment.wire import Wire
+from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
 from tests.support.examples import repetitions
 from tests.support.old_kernel import refuse_new_features
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 pytestmark = pytest.mark.lab
 needs_bpf = pytest.mark.skipif(os.geteuid() != 0, reason="flow offload needs root")

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from apps.chains.engine.plane.compile import CLASSIFIER
-from tests.chains.agent.attachment.box import DENIED_PORT, OPEN_PORT, ROLE, specs_of
-from tests.chains.agent.test_plane_in_lab import ONE, chain_of
+from tests.device.chains.agent.attachment.box import DENIED_PORT, OPEN_PORT, ROLE, specs_of
+from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
+from tests.device.wan.agent.branch import running_branch
 from tests.support.rack import MACS, loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.wan.agent.branch import running_branch
 
 pytestmark = pytest.mark.lab
 HQ, SIZE_BYTES = "10.2.0.10", 5_000_000

@@ -11,7 +11,7 @@ import pytest
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, offloads_of
-from tests.chains.agent.attachment.box import (
+from tests.device.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,
     DENIED_PORT,
@@ -25,11 +25,11 @@ from tests.chains.agent.attachment.box import (
     running_box,
     specs_of,
 )
-from tests.chains.agent.test_plane_in_lab import ONE, chain_of
-from tests.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
+from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
 from tests.support.rack import loops_ensure
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 
 pytestmark = pytest.mark.lab
 PUBLIC = "192.0.2.99"

@@ -11,13 +11,13 @@ import pytest
 
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
-from tests.chains.agent.attachment.box import running_box
-from tests.chains.agent.attachment.test_bulk import FIREWALL, FLOWS, _prerequisites, needs_bpf, offload  # noqa: F401
-from tests.chains.agent.attachment.test_inline import NAT
-from tests.chains.agent.attachment.wire import Wire, offloaded_frame
-from tests.chains.agent.test_plane_in_lab import chain_of
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.chains.agent.attachment.box import running_box
+from tests.device.chains.agent.attachment.test_bulk import FIREWALL, FLOWS, _prerequisites, needs_bpf, offload  # noqa: F401
+from tests.device.chains.agent.attachment.test_inline import NAT
+from tests.device.chains.agent.attachment.wire import Wire, offloaded_frame
+from tests.device.chains.agent.test_plane_in_lab import chain_of
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = [pytest.mark.lab, needs_bpf]
 

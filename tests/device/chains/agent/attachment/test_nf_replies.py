@@ -20,7 +20,8 @@ from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.profiles import ActionProfile, Flag
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.linux.syscalls import inside_network
-from tests.chains.agent.attachment.box import (
+from tests import CHECKOUT
+from tests.device.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,
     DENIED_PORT,
@@ -29,16 +30,15 @@ from tests.chains.agent.attachment.box import (
     _socket,
     running_box,
 )
-from tests.chains.agent.attachment.test_bulk import FLOWS, MONITOR
-from tests.chains.agent.attachment.test_inline import NAT
-from tests.chains.agent.attachment.test_stacking import SITE, SLICE, Stack
-from tests.chains.agent.attachment.wire import Wire
-from tests.chains.agent.test_plane_in_lab import chain_of
-from tests.nfvportal.agent.in_namespace import in_namespace
-from tests.package.installation import CHECKOUT
+from tests.device.chains.agent.attachment.test_bulk import FLOWS, MONITOR
+from tests.device.chains.agent.attachment.test_inline import NAT
+from tests.device.chains.agent.attachment.test_stacking import SITE, SLICE, Stack
+from tests.device.chains.agent.attachment.wire import Wire
+from tests.device.chains.agent.test_plane_in_lab import chain_of
 from tests.support.nf_packages import Environment
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.lab
 EXAMPLE = CHECKOUT / "examples/dns_filter"

@@ -12,14 +12,21 @@ from nfvportal.lab.bring_up import require_tools
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network
 from nfvportal.plane.packet_socket import enlarge_buffers
-from tests.chains.agent.attachment.box import DENIED_PORT, OPEN_PORT, SERVER, SERVER_6, Box, running_box
-from tests.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC, machine
-from tests.chains.agent.switch_bed import on_one_processor
-from tests.chains.agent.test_plane_in_lab import chain_of
-from tests.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.device.chains.agent.attachment.box import (
+    DENIED_PORT,
+    OPEN_PORT,
+    SERVER,
+    SERVER_6,
+    Box,
+    running_box,
+)
+from tests.device.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC, machine
+from tests.device.chains.agent.switch_bed import on_one_processor
+from tests.device.chains.agent.test_plane_in_lab import chain_of
 from tests.support.old_kernel import UDP_SEGMENT, refuse_new_features
 from tests.support.rack import loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")]
 

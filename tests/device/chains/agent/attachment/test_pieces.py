@@ -7,17 +7,17 @@ import pytest
 
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.programs.rule_text import release_rules
-from tests.chains.agent.attachment.box import running_box
-from tests.chains.agent.attachment.test_bulk import FLOWS, MONITOR, _prerequisites, needs_bpf  # noqa: F401
-from tests.chains.agent.attachment.test_inline import NAT
-from tests.chains.agent.attachment.wire import Wire
-from tests.chains.agent.foreign_bed import Bed, with_tool
-from tests.chains.agent.programs.test_in_chain import program_chain
-from tests.chains.agent.programs.traffic import ACK, SYN, tls_flights
-from tests.chains.agent.test_plane_in_lab import ONE, chain_of
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.chains.agent.attachment.box import running_box
+from tests.device.chains.agent.attachment.test_bulk import FLOWS, MONITOR, _prerequisites, needs_bpf  # noqa: F401
+from tests.device.chains.agent.attachment.test_inline import NAT
+from tests.device.chains.agent.attachment.wire import Wire
+from tests.device.chains.agent.foreign_bed import Bed, with_tool
+from tests.device.chains.agent.programs.test_in_chain import program_chain
+from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
 from tests.support.examples import examples
 from tests.support.waiting import wait_until
+from tests.unit.chains.agent.programs.traffic import ACK, SYN, tls_flights
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.lab
 WORDS = {"first": b"first-signature", "second": b"another one", "watch": b"seen"}

@@ -13,7 +13,7 @@ from apps.chains.engine.nfs.directions import with_directions
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from nfvportal.linux.syscalls import inside_network
-from tests.chains.agent.attachment.box import (
+from tests.device.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,
     DENIED_PORT,
@@ -22,10 +22,10 @@ from tests.chains.agent.attachment.box import (
     UPLINK,
     running_box,
 )
-from tests.chains.agent.streams.bed import chain_with
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.chains.agent.streams.bed import chain_with
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.slow
 RULES = [{"action": "deny", "dst_port": DENIED_PORT}, {"src": "10.1.0.0/24"}]

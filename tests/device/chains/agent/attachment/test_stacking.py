@@ -21,8 +21,8 @@ from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.engine.plane.return_path import functions_back, return_number
 from nfvportal.lab.bring_up import require_tools
-from tests.chains.agent.attachment.box import DENIED_PORT, NO_CHAIN, ROLE, SERVER, running_box
-from tests.chains.agent.attachment.test_bulk import (
+from tests.device.chains.agent.attachment.box import DENIED_PORT, NO_CHAIN, ROLE, SERVER, running_box
+from tests.device.chains.agent.attachment.test_bulk import (
     FIREWALL,
     FLOWS,
     IPS,
@@ -32,12 +32,12 @@ from tests.chains.agent.attachment.test_bulk import (
     exchange,
     needs_bpf,
 )
-from tests.chains.agent.attachment.test_inline import NAT, PUBLIC
-from tests.chains.agent.attachment.wire import Wire
-from tests.chains.agent.test_plane_in_lab import chain_of, in_sequence
-from tests.nfvportal.agent.in_namespace import in_namespace
+from tests.device.chains.agent.attachment.test_inline import NAT, PUBLIC
+from tests.device.chains.agent.attachment.wire import Wire
+from tests.device.chains.agent.test_plane_in_lab import chain_of, in_sequence
 from tests.support.rack import SERVERS, Rack, Run, loops_ensure
 from tests.support.waiting import wait_until
+from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.lab
 SITE, SLICE = 7, 8

@@ -5,8 +5,9 @@ import subprocess
 
 import pytest
 
-from tests.package.installation import CHECKOUT, clean_environment
+from tests import CHECKOUT
 from tests.support.nf_packages import BROKEN, FAULTY, Environment, write_distribution
+from tests.system.package.installation import clean_environment
 
 pytestmark = pytest.mark.slow
 
@@ -38,7 +39,7 @@ def test_a_new_package_installs_and_passes_its_tests(nf, environment, tmp_path):
         [environment.python, "-m", "pytest", "-q"], cwd=tmp_path / "word-filter", env=variables, check=True
     )
     (tmp_path / "params.yml").write_text("text: E\n")
-    capture = CHECKOUT / "tests/package/split-2-subflows.pcap"
+    capture = CHECKOUT / "tests/system/package/split-2-subflows.pcap"
     report = json.loads(nf("check", "word-filter", "--params", "params.yml", "--pcap", capture, "--json"))
     assert report["totals"]["dropped"] > 0
 

@@ -10,11 +10,11 @@ from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.linux.realtime import PRECEDENCE
-from tests.chains.agent.attachment.box import SERVER, running_box, specs_of
-from tests.chains.agent.foreign_bed import OPEN, with_tool
-from tests.chains.agent.programs.test_programs import install
+from tests.device.chains.agent.attachment.box import SERVER, running_box, specs_of
+from tests.device.chains.agent.foreign_bed import OPEN, with_tool
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
+from tests.unit.chains.agent.programs.test_programs import install
 
 pytestmark = pytest.mark.lab
 

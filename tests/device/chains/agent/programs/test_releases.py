@@ -8,9 +8,9 @@ import pytest
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, STAND_IN
 from apps.chains.engine.programs.library import read_manifest
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.agent.foreign_bed import Bed, with_tool
-from tests.chains.agent.programs.traffic import ACK, Connection, datagram, tls_flights
+from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.support.waiting import wait_until
+from tests.unit.chains.agent.programs.traffic import ACK, Connection, datagram, tls_flights
 
 pytestmark = pytest.mark.slow
 RULES = """

@@ -11,9 +11,9 @@ import pytest
 from apps.chains.agent.hosts.programs.event_log import EventLog
 from apps.chains.agent.hosts.programs.live import is_running
 from apps.chains.engine.programs.library import shipped_manifests
-from tests.chains.agent.foreign_bed import Bed, with_tool
-from tests.chains.agent.programs.test_suricata import rule
-from tests.chains.agent.programs.traffic import Connection, datagram
+from tests.device.chains.agent.foreign_bed import Bed, with_tool
+from tests.device.chains.agent.programs.test_suricata import rule
+from tests.unit.chains.agent.programs.traffic import Connection, datagram
 
 pytestmark = pytest.mark.slow
 PORTS = iter(range(1000, 2000))

@@ -19,10 +19,10 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.confinement.private import keep_private
 from nfvportal.sdk.nf import Needs
-from tests.chains.agent.foreign_bed import Bed, with_tool
-from tests.chains.agent.programs.traffic import Connection, datagram
-from tests.chains.agent.test_foreign import FRAMES
+from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.support.confined import assert_confined
+from tests.unit.chains.agent.programs.traffic import Connection, datagram
+from tests.unit.chains.agent.test_foreign import FRAMES
 
 pytestmark = pytest.mark.slow
 

@@ -19,11 +19,11 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_AT, Shim, ShimFlag, shim_encode
 from apps.chains.formats.device_spec import SPLIT_BY, parse_server_spec
-from tests.chains.engine.nf_cases import MIX, matches, tunnel_frames
-from tests.chains.engine.nfs.making import packet
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, ONE, TWO, Fabric, mac_of
+from tests.unit.chains.engine.nf_cases import MIX, matches, tunnel_frames
+from tests.unit.chains.engine.nfs.making import packet
 
 ROW = Series(tuple(Nf(index, ONE) for index in range(4)))
 WIDE = Series((Parallel((Nf(0, ONE), Nf(1, TWO)), (Copy.SHARED, Copy.FULL), ONE), Nf(2, ONE), Nf(3, ONE)))

@@ -17,10 +17,10 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficSource
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.rule_table import FEW_RULES
-from tests.chains.engine.nf_cases import MIX, PARAMS, matches, timed_frames, tunnel_frames
-from tests.chains.engine.nfs.making import answer_to, error_about
 from tests.support.examples import examples
 from tests.support.slots import SlotBench
+from tests.unit.chains.engine.nf_cases import MIX, PARAMS, matches, timed_frames, tunnel_frames
+from tests.unit.chains.engine.nfs.making import answer_to, error_about
 
 
 class HereBench(SlotBench):

@@ -14,9 +14,9 @@ from apps.chains.engine.nfs.network_function import state_digest
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.packet import parse
 from apps.chains.formats.device_spec import NfSpec
-from tests.chains.engine.nf_cases import PARAMS, timed_frames
 from tests.support.slots import SlotBench
 from tests.support.waiting import PATIENCE_S, wait_until
+from tests.unit.chains.engine.nf_cases import PARAMS, timed_frames
 
 FRAMES = timed_frames(7, 4000)
 

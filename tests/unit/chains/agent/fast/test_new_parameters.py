@@ -6,8 +6,8 @@ import pytest
 
 from apps.chains.engine.packets.packet import parse
 from apps.chains.formats.device_spec import NfSpec
-from tests.chains.engine.nfs.making import answer_to, ends, packet
 from tests.support.slots import SlotBench
+from tests.unit.chains.engine.nfs.making import answer_to, ends, packet
 
 LAN = {"action": "allow", "src": "10.0.0.0/8"}
 

@@ -14,10 +14,10 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import Shim, shim_encode
 from apps.chains.formats.device_spec import parse_server_spec
-from tests.chains.agent.fast.test_classifier import ROW
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, Fabric, mac_of
+from tests.unit.chains.agent.fast.test_classifier import ROW
 
 THERE, BACK = 7, return_number(7)
 HOST, OTHER, ROUTER = (bytes((2, 0, 0, 0, 0, number)) for number in (11, 12, 1))

@@ -11,9 +11,9 @@ from apps.chains.engine.plane.merging import Merger
 from apps.chains.engine.plane.operators import OperatorKind
 from apps.chains.engine.plane.shim import Shim, ShimFlag, reply_encode, shim_decode, shim_encode
 from nfvportal.plane.shared_memory import SharedMemory
-from tests.chains.agent.fast.test_merges import BRANCHES
-from tests.chains.agent.fast.test_server import ROW, entry_of
 from tests.support.server_bench import ONE, ServerBench, mac_of
+from tests.unit.chains.agent.fast.test_merges import BRANCHES
+from tests.unit.chains.agent.fast.test_server import ROW, entry_of
 
 PARTS = FrameParts(bytes((10, 0, 0, 1)), bytes((10, 0, 0, 2)), 17, b"hello", 1000, 53)
 

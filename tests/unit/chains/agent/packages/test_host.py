@@ -12,13 +12,13 @@ from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.capture_file import read_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.formats.device_spec import NfSpec
-from tests.chains.agent.programs.test_releases import passes_probe
-from tests.chains.agent.programs.traffic import Connection
-from tests.package.installation import CHECKOUT
+from tests import CHECKOUT
+from tests.device.chains.agent.programs.test_releases import passes_probe
 from tests.support.nf_packages import BROKEN, FAULTY, write_distribution
 from tests.support.slots import SlotBench
 from tests.support.subflows import Peers, Subflow
 from tests.support.waiting import wait_until
+from tests.unit.chains.agent.programs.traffic import Connection
 
 PATIENT_S = 1000
 
@@ -184,7 +184,7 @@ def test_views_per_flow_never_wait_and_are_bounded(start):
 
 
 def test_an_mptcp_aware_package_finds_a_split_marker(start):
-    with (CHECKOUT / "tests/package/split-2-subflows.pcap").open("rb") as file:
+    with (CHECKOUT / "tests/system/package/split-2-subflows.pcap").open("rb") as file:
         frames = [one for _, one in read_pcap(file)]
     assert None not in start("searcher", {"marker": "NFVPORTAL-TEST-MARKER-0001"}).run(*frames)
     aware = start("searcher", {"marker": "NFVPORTAL-TEST-MARKER-0001"}, reassembly="inline")

@@ -19,12 +19,13 @@ from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.descriptors import readable
-from tests.chains.agent.foreign_bed import Bed, with_tool
-from tests.chains.agent.programs.traffic import Connection, datagram
-from tests.nfvportal.agent.in_namespace import ip
+from tests import CHECKOUT
+from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.support.waiting import wait_until
+from tests.unit.chains.agent.programs.traffic import Connection, datagram
+from tests.unit.nfvportal.agent.in_namespace import ip
 
-EXAMPLE = Path(__file__).parents[4] / "examples/programs/port_watch.yaml"
+EXAMPLE = CHECKOUT / "examples/programs/port_watch.yaml"
 FLOW_EXPORT = EXAMPLE.with_name("flow_export.yaml")
 SEND = """
 import contextlib, socket, time

@@ -11,7 +11,7 @@ from apps.chains.engine.packets.packet import Packet
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.formats.device_spec import NFS_MAX
 from nfvportal.southbound.quota import EVENTS_PER_S
-from tests.chains.engine.nfs.making import icmp, packet
+from tests.unit.chains.engine.nfs.making import icmp, packet
 
 PARAMS = {"signatures": [{"name": "marker", "pattern": "evil"}]}
 

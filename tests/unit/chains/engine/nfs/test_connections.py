@@ -8,9 +8,9 @@ import pytest
 from apps.chains.agent.server.health import nf_health
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.protocols import ACK, FIN, ICMP, RST, SYN, TCP, UDP
-from tests.chains.agent.fast.test_functions import hosted_as_twin
-from tests.chains.engine.checking import are_checksums_right
-from tests.chains.engine.nfs.making import answer_to, ends, error_about, packet, too_big
+from tests.unit.chains.agent.fast.test_functions import hosted_as_twin
+from tests.unit.chains.engine.checking import are_checksums_right
+from tests.unit.chains.engine.nfs.making import answer_to, ends, error_about, packet, too_big
 
 SERVER, PUBLIC = "192.0.2.1", "203.0.113.1"
 BACKENDS = [{"address": f"198.51.100.{number}"} for number in (1, 2)]

@@ -8,7 +8,7 @@ from apps.chains.engine.nfs.firewall import Firewall
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import TCP, UDP
-from tests.chains.engine.nfs.making import error_about, packet
+from tests.unit.chains.engine.nfs.making import error_about, packet
 
 
 def test_first_match_decides_then_the_default() -> None:

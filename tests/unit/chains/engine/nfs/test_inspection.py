@@ -5,7 +5,7 @@ import random
 import pytest
 
 from apps.chains.engine.nfs.ids import SignatureDetector
-from tests.chains.engine.nfs.making import packet
+from tests.unit.chains.engine.nfs.making import packet
 
 
 def detector(*patterns: str, is_blocking: bool = False, **more: object) -> SignatureDetector:

@@ -10,8 +10,8 @@ from apps.chains.engine.nfs.monitor import Monitor
 from apps.chains.engine.nfs.rate_limiter import RateLimiter
 from apps.chains.engine.nfs.vpn import ICV_BYTES, Vpn, encipher, integrity_value, secret_of
 from apps.chains.engine.packets.packet import Packet, parse
-from tests.chains.engine.nf_cases import timed_frames
-from tests.chains.engine.nfs.making import packet
+from tests.unit.chains.engine.nf_cases import timed_frames
+from tests.unit.chains.engine.nfs.making import packet
 
 KEY = "sixteen and more"
 

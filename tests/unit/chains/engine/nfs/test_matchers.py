@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from apps.chains.engine.nfs.ids import SignatureDetector
 from apps.chains.engine.nfs.matchers import HyperscanMatcher, Matcher, WordMatcher
-from tests.chains.engine.nfs.making import packet
 from tests.support.examples import examples
+from tests.unit.chains.engine.nfs.making import packet
 
 MATCHERS = [Matcher, WordMatcher, HyperscanMatcher]
 # Few distinct bytes, so that patterns overlap and repeat; among them those that C and regular expressions treat apart.

@@ -20,9 +20,9 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.profiles import StateScope
 from nfvportal.lib.errors import InvalidInputError
-from tests.chains.engine.checking import SAMPLES, all_fields, are_checksums_right
-from tests.chains.engine.nf_cases import PARAMS, timed_frames
 from tests.support.examples import examples
+from tests.unit.chains.engine.checking import SAMPLES, all_fields, are_checksums_right
+from tests.unit.chains.engine.nf_cases import PARAMS, timed_frames
 
 TYPES = sorted(MAKERS)
 DROPPING = ("firewall", "ips", "nat", "rate_limiter", "url_filter")

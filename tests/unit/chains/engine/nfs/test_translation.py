@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from apps.chains.engine.nfs.load_balancer import LoadBalancer
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.engine.packets.protocols import ERRORS, ICMP, TCP, UDP
-from tests.chains.engine.checking import are_checksums_right
-from tests.chains.engine.nfs.making import answer_to, ends, error_about, packet
 from tests.support.examples import examples
+from tests.unit.chains.engine.checking import are_checksums_right
+from tests.unit.chains.engine.nfs.making import answer_to, ends, error_about, packet
 
 VIP = "192.0.2.1"
 

@@ -11,7 +11,7 @@ from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.url_filter import UrlFilter
 from apps.chains.engine.nfs.web_requests import Phase, scan
 from apps.chains.engine.packets.protocols import UDP
-from tests.chains.engine.nfs.making import packet
+from tests.unit.chains.engine.nfs.making import packet
 
 BLOCKED = {"blocked": ["bad.example", "https://news.example/private", "bücher.example"]}
 FIRST = 2**32 - 40  # sequence numbers wrap

@@ -14,8 +14,8 @@ from apps.cluster.engine.raft.protocol import (
     TransferLeadership,
 )
 from apps.cluster.engine.values import PathState, Variant
-from tests.cluster.engine.raft.checked_simulation import CheckedSimulation
-from tests.cluster.engine.worlds import FIVE, cluster
+from tests.unit.cluster.engine.raft.checked_simulation import CheckedSimulation
+from tests.unit.cluster.engine.worlds import FIVE, cluster
 
 VARIANTS = {
     "vanilla": Variant(pre_vote=False, check_quorum=False, sticky=False),

@@ -7,7 +7,7 @@ from apps.cluster.engine.raft.machine import Raft
 from apps.cluster.engine.raft.protocol import Action, Entry, LogSnapshot, Message, Send, Settings
 from apps.cluster.engine.raft.state import PersistentState
 from apps.cluster.engine.values import Variant
-from tests.cluster.engine.worlds import VANILLA
+from tests.unit.cluster.engine.worlds import VANILLA
 
 Members = dict[str, Raft]
 

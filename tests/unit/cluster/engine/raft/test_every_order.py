@@ -5,8 +5,8 @@ Both worlds in one (two ticks, two commands, a crash, a loss) have 6 million sta
 
 import pytest
 
-from tests.cluster.engine.raft.every_order import EveryOrder
-from tests.cluster.engine.raft.random_steps import VARIANTS
+from tests.unit.cluster.engine.raft.every_order import EveryOrder
+from tests.unit.cluster.engine.raft.random_steps import VARIANTS
 
 pytestmark = pytest.mark.slow
 

@@ -9,9 +9,9 @@ from apps.cluster.engine.prediction import predict
 from apps.cluster.engine.raft.protocol import Accepted, Propose
 from apps.cluster.engine.raft.simulation import Simulation
 from apps.cluster.engine.values import Pair, PathState, Variant
-from tests.cluster.engine.raft.checked_simulation import CheckedSimulation
-from tests.cluster.engine.raft.random_steps import VARIANTS, leaders
-from tests.cluster.engine.worlds import ETCD, FIVE, K23, STAR, cluster, ring, shapes
+from tests.unit.cluster.engine.raft.checked_simulation import CheckedSimulation
+from tests.unit.cluster.engine.raft.random_steps import VARIANTS, leaders
+from tests.unit.cluster.engine.worlds import ETCD, FIVE, K23, STAR, cluster, ring, shapes
 
 CONTAINED = [name for name in VARIANTS if name != "vanilla"]
 

@@ -30,8 +30,8 @@ from apps.cluster.engine.raft.protocol import (
     VoteReply,
 )
 from apps.cluster.engine.values import Variant
-from tests.cluster.engine.raft.talking import Members, begin, elect, settle, terms_of
-from tests.cluster.engine.worlds import ETCD, VANILLA
+from tests.unit.cluster.engine.raft.talking import Members, begin, elect, settle, terms_of
+from tests.unit.cluster.engine.worlds import ETCD, VANILLA
 
 FIGURE_7 = {
     "leader": [1, 1, 1, 4, 4, 5, 5, 6, 6, 6],

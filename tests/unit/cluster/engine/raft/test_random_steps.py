@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.cluster.engine.raft.random_steps import VARIANTS, run_steps
+from tests.unit.cluster.engine.raft.random_steps import VARIANTS, run_steps
 
 
 @pytest.mark.parametrize("variant", VARIANTS)

@@ -14,8 +14,8 @@ from apps.cluster.engine.raft.protocol import (
     TransferLeadership,
 )
 from apps.cluster.engine.values import Variant
-from tests.cluster.engine.raft.talking import Members, begin, elect, settle
-from tests.cluster.engine.worlds import ETCD, VANILLA
+from tests.unit.cluster.engine.raft.talking import Members, begin, elect, settle
+from tests.unit.cluster.engine.worlds import ETCD, VANILLA
 
 THREE = ("a", "b", "c")
 

@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import Final
 
 from apps.cluster.engine.routes.values import ControlNetwork
-from tests.cluster.engine.routes.networks import network
+from tests.unit.cluster.engine.routes.networks import network
 
 LINES: Final[Mapping[str, str]] = {
     "ARPANET, December 1969": "Utah SRI UCLA UCSB SRI",

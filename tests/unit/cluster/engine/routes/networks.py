@@ -5,7 +5,7 @@ from itertools import combinations
 
 from apps.cluster.engine.routes.values import FROM_MEMBER, ControlLink, ControlNetwork, Routes
 from apps.cluster.engine.values import Pair
-from tests.cluster.engine.worlds import shapes
+from tests.unit.cluster.engine.worlds import shapes
 
 
 def network(

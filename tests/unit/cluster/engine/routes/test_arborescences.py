@@ -4,7 +4,7 @@ import pytest
 
 from apps.cluster.engine.routes.arborescences import arborescences, disjoint_ways
 from apps.cluster.engine.routes.graph import Graph, graph_of
-from tests.cluster.engine.routes.networks import connected_shapes, failures_of, has_way
+from tests.unit.cluster.engine.routes.networks import connected_shapes, failures_of, has_way
 
 
 def assert_spanning(graph: Graph, tree: dict[int, int], root: int) -> None:

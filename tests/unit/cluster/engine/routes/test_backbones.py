@@ -6,8 +6,8 @@ from apps.cluster.engine.routes.link_reversal import link_reversal_routes
 from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.verification import Certificate, Counterexample, verify
-from tests.cluster.engine.routes.backbones import LINES, backbone
-from tests.cluster.engine.routes.networks import delay_ms, failures_of, has_way
+from tests.unit.cluster.engine.routes.backbones import LINES, backbone
+from tests.unit.cluster.engine.routes.networks import delay_ms, failures_of, has_way
 
 # The search finds no static routes there that survive every two failures.
 ONE_FAILURE = {"National LambdaRail"}

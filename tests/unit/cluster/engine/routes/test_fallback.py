@@ -10,8 +10,8 @@ from apps.cluster.engine.routes.fallback import Advert, Router, decide, link_cos
 from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import ControlNetwork, Routes
-from tests.cluster.engine.routes.networks import K33, delay_ms, failures_of, has_way, network
 from tests.support.examples import examples
+from tests.unit.cluster.engine.routes.networks import K33, delay_ms, failures_of, has_way, network
 
 
 class Simulation:

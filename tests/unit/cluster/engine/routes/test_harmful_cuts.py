@@ -10,8 +10,8 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import ControlNetwork, Routes
 from apps.cluster.engine.values import Member, PathState, Snapshot
-from tests.cluster.engine.routes.backbones import backbone
-from tests.cluster.engine.routes.networks import K33, delay_ms, failures_of, network
+from tests.unit.cluster.engine.routes.backbones import backbone
+from tests.unit.cluster.engine.routes.networks import K33, delay_ms, failures_of, network
 
 HARM = {True: 1, None: 2, False: 3}
 

@@ -5,7 +5,13 @@ import pytest
 from apps.cluster.engine.routes.link_reversal import link_reversal_routes, risen
 from apps.cluster.engine.routes.values import ControlNetwork
 from apps.cluster.engine.routes.verification import Certificate, verify
-from tests.cluster.engine.routes.networks import connected_shapes, delay_ms, failures_of, has_way, network
+from tests.unit.cluster.engine.routes.networks import (
+    connected_shapes,
+    delay_ms,
+    failures_of,
+    has_way,
+    network,
+)
 
 
 @pytest.mark.parametrize("count", [2, 3, 4, 5])

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from nfvportal.lab.traffic.flows import KINDS, MAX_FLOWS, PROTOCOLS, Flow, parse_flows
 from nfvportal.lib.errors import InvalidInputError
-from tests.lab.traffic.loopback import free_port, item
 from tests.support.examples import examples
+from tests.unit.nfvportal.lab.traffic.loopback import free_port, item
 
 VALID = item("bulk", "sender", 5001)
 
