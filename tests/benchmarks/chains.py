@@ -31,11 +31,11 @@ from tests.benchmarks.chains_speed import mixed_rows, speed_rows
 from tests.benchmarks.chains_split import split_rows
 from tests.benchmarks.chains_steps import step_rows
 from tests.benchmarks.chains_streams import stream_rows
+from tests.unit.chains.engine.analysed_chains import golden_shares
 from tests.unit.chains.engine.baselines import full_parallel_root, greedy_segments_root, proportional_split
 from tests.unit.chains.engine.emulator import departures, draw_arrivals, draw_services, latencies
 from tests.unit.chains.engine.planner_twin import random_chain
 from tests.unit.chains.engine.reference_chains import REFERENCE_CHAINS, balanced_chain, reference_chain
-from tests.unit.chains.engine.test_analysis import golden_shares
 
 SERVERS = (Server("a", 64.0),)
 # No plumbing: what theory speaks of.

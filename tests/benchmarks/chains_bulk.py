@@ -26,8 +26,8 @@ from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network
 from tests import CHECKOUT
 from tests.device.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
-from tests.device.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC
-from tests.device.chains.agent.test_plane_in_lab import chain_of
+from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC
+from tests.device.chains.agent.rack_chains import chain_of
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
 from tests.unit.compatibility.history import has_release, release_extract

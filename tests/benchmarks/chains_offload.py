@@ -10,11 +10,10 @@ from pathlib import Path
 from apps.chains.agent.classifier.fast.handover import FLOWS_MAX
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_bulk import isolated, served_box
-from tests.device.chains.agent.attachment.test_bulk import FIREWALL
-from tests.device.chains.agent.attachment.test_inline import NAT
-from tests.device.chains.agent.attachment.test_many_flows import keep_busy
+from tests.device.chains.agent.attachment.inline_chain import NAT
+from tests.device.chains.agent.attachment.offloading import FIREWALL, keep_busy
 from tests.device.chains.agent.attachment.wire import Wire
-from tests.device.chains.agent.test_plane_in_lab import chain_of
+from tests.device.chains.agent.rack_chains import chain_of
 
 FILL_S, MEASURE_S = 15, 12
 

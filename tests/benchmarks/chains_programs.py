@@ -22,7 +22,7 @@ from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.linux.syscalls import inside_network, offloads_off, offloads_on
 from tests.benchmarks.chains_bulk import compared_rows, isolated, served_box, transfer
 from tests.benchmarks.download_mix import RULES, Downloads
-from tests.device.chains.agent.programs.test_in_chain import program_chain
+from tests.device.chains.agent.programs.program_chain import program_chain
 from tests.support.foreign import missing_tool
 from tests.unit.nfvportal.agent.in_namespace import ip
 

@@ -10,7 +10,7 @@ from nfvportal.linux.syscalls import inside_network
 from tests.bed.traffic import repeating
 from tests.benchmarks.chains_bulk import isolated, median_row, served_box
 from tests.device.chains.agent.attachment.box import SERVER
-from tests.device.chains.agent.attachment.test_restarts import guarded_chain, restart
+from tests.device.chains.agent.attachment.restarting import guarded_chain, restart
 from tests.support.foreign import missing_tool
 
 

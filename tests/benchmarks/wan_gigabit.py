@@ -26,8 +26,8 @@ from apps.wan.agent.proxy.relay import CONGESTION_CONTROL, IPPROTO_MPTCP
 from nfvportal.bench.rows import BenchOptions, Better, Row
 from nfvportal.bench.steal import StealMeter, processors_may_halt
 from nfvportal.linux.netlink import Netlink
-from tests.device.wan.agent.test_proxy_download import HUB, at
-from tests.device.wan.agent.test_tunnels import elsewhere, inside
+from tests.device.wan.agent.proxy_specs import HUB, at
+from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.wan.agent.specs import GATEWAY, HOST, PROXY, Context
 

@@ -12,7 +12,7 @@ import requests
 from apps.cluster.agent.server.process import ServerProcess
 from nfvportal.supervise.tether import tether
 from tests.bed.portal import whole_portal
-from tests.device.cluster.test_deployed_clusters import expect
+from tests.device.cluster.etcd_requests import expect
 from tests.support.confined import assert_confined
 from tests.support.consensus import API, NAMES, servers_kill
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -2,13 +2,10 @@
 
 import signal
 import socket
-import ssl
-import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
-from urllib.error import HTTPError
 
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -17,33 +14,10 @@ from apps.cluster.agent.drivers.adapters import answer_of, endpoint_ask, write_t
 from apps.cluster.agent.drivers.connection import tls_context
 from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, Told
+from tests.device.cluster.etcd_access import _is_refused, _users_on, _why, served
 from tests.support.etcd import Authority, Etcd, etcd_run, free_port, guard_run, member_run
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
-
-
-@contextmanager
-def served(talk: Callable[[socket.socket], object]) -> Iterator[str]:
-    """Serve whoever connects with a function; yields ``host:port``."""
-    with closing(socket.create_server(("127.0.0.1", 0))) as listener:
-
-        def serve() -> None:
-            with suppress(OSError):
-                while True:
-                    connection, _ = listener.accept()
-                    with connection, suppress(OSError):
-                        talk(connection)
-
-        threading.Thread(target=serve, daemon=True).start()
-        yield f"127.0.0.1:{listener.getsockname()[1]}"
-        with suppress(OSError):
-            listener.shutdown(socket.SHUT_RDWR)
-
-
-def _why(url: str, access: Access | None = None) -> str:
-    reading = cluster_read([url], access or Access())
-    assert reading.members == ()
-    return reading.problems[url]
 
 
 def _hear(connection: socket.socket) -> None:
@@ -176,12 +150,6 @@ def test_users_and_client_certificates_at_once(tmp_path: Path) -> None:
         assert "use one without" in _why(member.url, Access(authority.pem, *authority.issue()))
 
 
-def _users_on(member: Etcd, context: ssl.SSLContext | None = None) -> None:
-    member.post("/v3/auth/user/add", {"name": "root", "password": "right"}, context=context)
-    member.post("/v3/auth/user/grant", {"user": "root", "role": "root"}, context=context)
-    member.post("/v3/auth/enable", {}, context=context)
-
-
 def test_user_and_password() -> None:
     """etcd 3.5.1 tells strangers what we ask; newer ones do not: one that stands before it refuses them too."""
     with etcd_run("a", options=("--pre-vote=false", "--election-timeout", "600")) as (member,):
@@ -235,14 +203,6 @@ def test_members_come_and_go() -> None:
         cut_off = cluster_read(urls, Access(), before, {urls[2]: last_word})
         assert {member.name for member in cut_off.members} == {"a", "b"}
         assert "removed from the cluster but is still running" in cut_off.problems[urls[2]]
-
-
-def _is_refused(member: Etcd, path: str, body: object) -> bool:
-    try:
-        member.post(path, body)
-    except HTTPError:
-        return True
-    return False
 
 
 def test_learners_answer_and_new_members_are_waited_for() -> None:

@@ -20,7 +20,7 @@ from apps.cluster.engine.diagnosis import diagnose
 from apps.cluster.engine.repairs import repairs
 from apps.cluster.engine.values import FindingKind, Member, Snapshot
 from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
-from tests.device.cluster.test_etcd import served
+from tests.device.cluster.etcd_access import served
 from tests.support.etcd import Authority
 from tests.support.ovsdb import Server, ovsdb_run, why_not
 from tests.support.waiting import wait_until

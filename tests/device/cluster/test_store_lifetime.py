@@ -13,7 +13,7 @@ from apps.cluster.models import Deployment, DeploymentClient
 from nfvportal.alarms.models import Alarm
 from nfvportal.sdk import Store
 from nfvportal.sdk.store.contract import StoreUnavailableError, UncertainWriteError
-from tests.device.cluster.test_deployed_clusters import NO_CONNECTION, expect, request, wait_monitored
+from tests.device.cluster.etcd_requests import NO_CONNECTION, expect, request, wait_monitored
 from tests.support.consensus import API, NAMES, deployed
 from tests.support.devices import desired_spec
 from tests.support.store_bed import succeeds

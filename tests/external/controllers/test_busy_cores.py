@@ -11,7 +11,7 @@ import pytest
 
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.specs import probe_port
-from tests.device.cluster.agent.test_prepared_relays import states
+from tests.device.cluster.agent.relay_states import states
 from tests.device.cluster.etcd_bed import etcd_bed
 from tests.external.controllers.beds import needs_controllers
 

@@ -11,7 +11,7 @@ from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.models import Cluster
 from nfvportal.alarms.models import Alarm
-from tests.device.cluster.agent.test_prepared_relays import relayed, states
+from tests.device.cluster.agent.relay_states import relayed, states
 from tests.device.cluster.etcd_bed import etcd_bed
 from tests.external.controllers.beds import AtomixBed, OpenDaylightBed, needs_controllers, record
 from tests.support.waiting import wait_until

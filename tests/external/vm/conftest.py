@@ -6,9 +6,10 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from tests.external.vm.branch import Branch, new_branch
-from tests.external.vm.images import RELEASES, Image, Release, image_of
+from tests.external.vm.images import RELEASES, Image, image_of
 from tests.external.vm.machine import KERNELS, Machine
 from tests.external.vm.network import RUNNING, Network, new_network
+from tests.external.vm.releases import _on
 
 LIMIT_S = 3 * 3600  # for one test with its fixtures; it only ends one that hangs
 
@@ -26,14 +27,6 @@ def pytest_collection_modifyitems(items):
     """
     uses = {item: getattr(item, "fixturenames", ()) for item in items}
     items.sort(key=lambda item: ("shared_branch" in uses[item], "server" not in uses[item]))
-
-
-def _on(release: Release):
-    return pytest.param(release, id=release.name, marks=pytest.mark.xdist_group(release.name))
-
-
-def only_on(release: Release) -> pytest.MarkDecorator:
-    return pytest.mark.parametrize("image", [_on(release)], indirect=True)
 
 
 @pytest.fixture(scope="session", params=[_on(release) for release in RELEASES])

@@ -16,7 +16,7 @@ import pytest
 from tests.external.vm.branch import GATEWAY, OPEN_PORT, OTHER_PORT, PREINSTALLED, PUBLIC, new_branch, seen_as
 from tests.external.vm.kernels import install_kernels
 from tests.external.vm.network import HOST, HQ_HOST, WEB
-from tests.external.vm.test_chains import FIREWALL
+from tests.external.vm.site_chain import FIREWALL
 from tests.external.vm.waiting import wait_for, wait_for_value
 from tests.system.boxes.test_chains import deploy, submit
 from tests.system.upgrades.test_agents import ARCHIVE

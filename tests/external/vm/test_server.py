@@ -14,10 +14,10 @@ import pytest
 from nfvportal import __version__
 from nfvportal.supervise.setup import CHECKOUT
 from tests.bed.portal import PASSWORD
-from tests.external.vm.conftest import only_on
 from tests.external.vm.images import DEBIAN_12, DEBIAN_13, Image, cached
 from tests.external.vm.network import SERVER, Network, new_network
 from tests.external.vm.portal import Administrator, make_certificates
+from tests.external.vm.releases import only_on
 from tests.external.vm.waiting import PATIENCE_S, wait_for_value
 from tests.system.package.installation import uv
 from tests.unit.compatibility.history import release_extract

@@ -7,7 +7,7 @@ import pytest
 
 from tests.external.vm.branch import GATEWAY, OTHER_PORT, Branch, black_hole, new_branch, seen_as
 from tests.external.vm.network import HEADQUARTERS, HQ_HOST, PORTAL_NAME, WEB
-from tests.external.vm.test_chains import site_chain
+from tests.external.vm.site_chain import site_chain
 from tests.external.vm.vlans import Host, host_in_vlan
 from tests.external.vm.waiting import wait_for
 from tests.support import shop

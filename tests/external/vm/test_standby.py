@@ -10,7 +10,7 @@ from tests.bed.traffic import exchange, session
 from tests.external.vm.branch import GATEWAY, OTHER_PORT, PUBLIC, Branch, seen_as
 from tests.external.vm.namespaces import Namespace
 from tests.external.vm.network import CABLES, HOST, HQ_HOST, WEB, Network
-from tests.external.vm.test_chains import site_chain
+from tests.external.vm.site_chain import site_chain
 from tests.external.vm.vlans import Host
 from tests.external.vm.waiting import wait_for, wait_for_value
 

@@ -4,7 +4,7 @@ from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage, press_until_focused
 from tests.bed.portal import WholePortal
-from tests.system.pages.test_pages import assert_fits_and_reads
+from tests.system.pages.looks import assert_fits_and_reads
 
 
 def assert_devices_are_read_on_a_phone(page: Page) -> None:

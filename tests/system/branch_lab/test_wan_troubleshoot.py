@@ -4,7 +4,7 @@ from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage
 from tests.bed.portal import WholePortal
-from tests.system.pages.test_pages import assert_all_looks
+from tests.system.pages.looks import assert_all_looks
 
 # It blocks a port that the lab's traffic does not use.
 FIREWALL = "table ip own { chain pass { type filter hook forward priority 0; tcp dport 25 drop; }; }"

@@ -10,8 +10,8 @@ from nfvportal.lab.client import LabClient
 from tests.bed.pages import WatchedPage
 from tests.bed.portal import WholePortal
 from tests.support.chain_operator import ChainOperator
-from tests.system.pages.test_chains import call
-from tests.system.pages.test_pages import assert_all_looks
+from tests.system.pages.chain_editor import call
+from tests.system.pages.looks import assert_all_looks
 
 GENERATOR, SINK = "10.9.0.10", "10.9.0.20"
 MARKUP = "<b>marker</b>"

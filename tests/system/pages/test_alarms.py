@@ -7,7 +7,7 @@ from playwright.sync_api import Page, Route, expect
 
 from tests.bed.pages import WatchedPage
 from tests.bed.portal import WholePortal
-from tests.system.pages.test_pages import assert_all_looks
+from tests.system.pages.looks import assert_all_looks
 
 REPORT = """
 from datetime import timedelta

@@ -2,7 +2,7 @@
 
 from playwright.sync_api import expect
 
-from tests.system.pages.test_pages import assert_all_looks
+from tests.system.pages.looks import assert_all_looks
 
 PUBLISH = """
 from tests.support.automation import publish

@@ -1,55 +1,16 @@
 """The drawing board of chains: drawn by drag and by keyboard, undone, saved, merged; catalogue, import, roles."""
 
-from collections.abc import Callable, Iterator
-from typing import Any
+from collections.abc import Callable
 
 import pytest
 from playwright.sync_api import Browser, Dialog, Locator, Page, expect
 
 from tests.bed.pages import WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
+from tests.system.pages.chain_editor import DRAWN, call, cards, chain_body, chain_delete, drawn
+from tests.system.pages.chain_editor import chain as chain
 from tests.system.pages.conftest import USER_PASSWORD
-from tests.system.pages.test_pages import assert_all_looks
-
-API = "/api/v1/chains/"
-DRAWN = ["vpn", "monitor", "firewall", "load_balancer"]
-
-
-def call(page: Page, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None) -> Any:
-    """Call REST with the page's session; the page itself does not notice."""
-    cookies = page.context.cookies()
-    token = next(cookie["value"] for cookie in cookies if cookie["name"].startswith("nfvportal_csrf"))
-    answer = page.request.fetch(
-        API + path, method=method, data=body, headers={"X-CSRFToken": token, **(headers or {})}
-    )
-    assert answer.ok, answer.text()
-    return answer.json() if answer.body() else None
-
-
-def chain_delete(page: Page, name: str) -> None:
-    """Delete a chain at the end of a test: its page may still ask for what is gone then, so it closes first."""
-    page.close()
-    call(page, "DELETE", f"chains/{name}/", headers={"If-Match": "*"})
-
-
-def chain_body(name: str, types: list[str], **fields: Any) -> dict[str, Any]:
-    nfs = [{"name": type_.replace("_", "-"), "type": type_} for type_ in types]
-    return {"name": name, "title": name, "nfs": nfs, "rate_pps": 200, **fields}
-
-
-@pytest.fixture
-def chain(admin_page: Page) -> Iterator[Callable[..., str]]:
-    """Makes chains through REST and deletes them after the test."""
-    made: list[str] = []
-
-    def make(name: str, *types: str, **fields: Any) -> str:
-        call(admin_page, "POST", "chains/", chain_body(name, list(types), **fields))
-        made.append(name)
-        return name
-
-    yield make
-    for name in made:
-        chain_delete(admin_page, name)
+from tests.system.pages.looks import assert_all_looks
 
 
 @pytest.fixture
@@ -70,15 +31,6 @@ def test_models_and_test_types_are_behind_a_switch(board: Page) -> None:
     board.keyboard.press("Enter")
     expect(board.get_by_text("Only a model or test type matches.")).to_be_visible()
     expect(cards(board)).to_have_count(0)
-
-
-def cards(page: Page) -> Locator:
-    return page.locator("#strip .nf-card")
-
-
-def drawn(page: Page, *names: str) -> None:
-    """Expect these network functions in this order."""
-    expect(cards(page).locator("strong")).to_have_text(list(names))
 
 
 def drag(page: Page, source: Locator, target: Locator, *, x_ratio: float = 0.5) -> None:

@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage
-from tests.system.pages.test_chains import call, cards, chain_delete
+from tests.system.pages.chain_editor import call, cards, chain_delete
 
 NAME = "kernel-firewall"
 

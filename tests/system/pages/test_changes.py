@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.system.pages.conftest import USER_PASSWORD
-from tests.system.pages.test_pages import assert_all_looks
+from tests.system.pages.looks import assert_all_looks
 
 SETUP = f"""
 from django.contrib.auth.models import Group, User

@@ -3,7 +3,7 @@
 from playwright.sync_api import expect
 
 from nfvportal.plane.jit import progress
-from tests.system.pages.test_pages import assert_all_looks
+from tests.system.pages.looks import assert_all_looks
 
 
 def test_the_banner_follows_a_build_and_disappears(admin_page, watched):

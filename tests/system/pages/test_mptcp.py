@@ -10,7 +10,7 @@ from tests.bed.pages import WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
 from tests.support.mptcp_scene import capture_of, whole
 from tests.system.pages.conftest import USER_PASSWORD
-from tests.system.pages.test_pages import assert_all_looks, look
+from tests.system.pages.looks import assert_all_looks, look
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ from playwright.sync_api import Browser, expect
 from tests.bed.pages import WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
 from tests.system.pages.conftest import USER_PASSWORD
-from tests.system.pages.test_pages import assert_all_looks, look
+from tests.system.pages.looks import assert_all_looks, look
 
 SCENE = "from tests.support.nights import *; "
 OVERLAPPING_LABELS = """() => {

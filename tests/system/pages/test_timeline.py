@@ -5,7 +5,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from playwright.sync_api import expect
 
-from tests.system.pages.test_pages import assert_all_looks
+from tests.system.pages.looks import assert_all_looks
 
 YESTERDAY = """
     INSERT INTO wan_linkminute SELECT id, date_trunc('minute', now()) - n * interval '1 minute', 9, 9,

@@ -1,7 +1,6 @@
 """Each process on a device loads only the large libraries that it needs."""
 
 import platform
-import subprocess
 import sys
 
 import pytest
@@ -9,8 +8,8 @@ import pytest
 from apps.mptcp.agent.sensor import Sensor
 from apps.mptcp.engine import KERNEL_SET
 from nfvportal.plane.jit.builds import wait_until_ready
-from tests import CHECKOUT
-from tests.device.mptcp.agent.test_sensor import Context
+from tests.device.mptcp.agent.role_context import Context
+from tests.unit.architecture.fresh_python import printed
 
 LARGE = {"numpy", "numba", "llvmlite.binding", "hyperscan", "highspy"}
 LINKER = set() if platform.machine() == "x86_64" else {"llvmlite.binding"}
@@ -43,14 +42,6 @@ last, before = [b"x" * 10_000 for _ in range(4000)][-1], resident()
 release_startup_memory()
 print(before, resident())
 """
-
-
-def printed(code: str) -> list[str]:
-    done = subprocess.run(
-        [sys.executable, "-c", code], cwd=CHECKOUT, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout.split()
 
 
 def large_libraries(code: str) -> set[str]:

@@ -6,15 +6,13 @@ import re
 import pytest
 
 from nfvportal.linux.allocation import PLUGIN_POOLS
-from nfvportal.linux.nftables import NftTable, nft
-from nfvportal.linux.numbers import BUILT_IN, Hook
+from nfvportal.linux.numbers import BUILT_IN
 from nfvportal.manifest import MANIFEST
-from nfvportal.plugins import AppManifest, KernelNumbers, kernel_numbers, numbers_of
+from nfvportal.plugins import AppManifest, KernelNumbers
 from nfvportal.plugins.discovery import AppError
 from nfvportal.plugins.kernel_numbers import allocate_all
 from nfvportal.plugins.registry import Registry
 from tests import CHECKOUT
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 IN_TEXT = re.compile(r"\bhook \S+ .*priority|\bmark (set|==|!=)? ?(0x\w+|[1-9])|\b(lookup|fwmark|proto) \d")
 # It routes only inside a network namespace that it has just created.
@@ -106,21 +104,3 @@ def test_a_plugin_gets_the_same_free_numbers_whatever_else_is_installed(space):
 def test_a_collision_or_a_wrong_request_stops_the_start(asked, message):
     with pytest.raises(AppError, match=message):
         Registry(MANIFEST, [app("dns", space="protocol", first=211), app("ntp", **asked)])
-
-
-@in_namespace
-def test_the_manuals_example_installs_its_chain(monkeypatch):
-    (example,) = re.findall(
-        r"```python\n(kernel_numbers = .*?)```", (CHECKOUT / "docs/plugins.md").read_text(), re.DOTALL
-    )
-    names = {"KernelNumbers": KernelNumbers, "NftTable": NftTable, "Hook": Hook, "numbers_of": numbers_of}
-    monkeypatch.setattr(kernel_numbers, "device_names", lambda: ["myapp"])
-    monkeypatch.setattr(
-        kernel_numbers,
-        "manifest_of",
-        lambda name: AppManifest(name=name, title=name, kernel_numbers=names["kernel_numbers"]),
-    )
-    exec(example, names)
-    assert f"hook forward priority {names['hook'].priority};" in nft("-n", "list", "ruleset")
-    names["table"].ensure("")
-    assert nft("list", "ruleset") == ""

@@ -1,36 +1,16 @@
 """NF alerts in the portal: the event log and a chain's REST list."""
 
-import time
-from typing import Any
-
 import pytest
 
 from apps.chains.services.chains import chain_delete
 from apps.chains.tasks import announce_nf_alert
-from nfvportal.events.models import Event
-from nfvportal.events.services import event_publish
-from nfvportal.events.words import event_sentence, severity_of
+from nfvportal.events.words import event_sentence
 from tests.support.chains import chain_body, chain_make
 from tests.support.people import token_client
+from tests.unit.chains.alert_reports import MATCH, report
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("catalogue")]
 URL = "/api/v1/chains/chains/edge/alerts/"
-SOURCE = {"subject": "edge", "chain": "edge", "nf": "ips", "instance": "edge/ips"}
-FLOW = {"proto": "tcp", "src": "10.0.0.1", "src_port": 1000, "dst": "1.1.1.1", "dst_port": 80}
-MATCH = {"signature": "marker", **FLOW, "is_blocked": True}
-
-
-def report(event: str = "chains.nf_alert", **data: Any) -> Event:
-    """Store an event that has passed the check of its owner."""
-    data = {**SOURCE, **data}
-    return event_publish(
-        type=event,
-        at_s=time.time(),
-        severity=severity_of(event),
-        subject=data["subject"],
-        data=data,
-        device_name="box",
-    )
 
 
 def test_the_event_log_describes_an_alert() -> None:

@@ -16,7 +16,6 @@ from apps.chains.selectors.devices import chain_devices
 from apps.chains.services import deployments, losses
 from apps.chains.services.calibration import measured_of
 from apps.chains.services.plans import plan_make, servers_at_hand
-from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.desired_states import devices_mark
 from nfvportal.inventory.models import DesiredState, Device, Interface, Site
 from nfvportal.lib.errors import InvalidInputError
@@ -32,6 +31,7 @@ from tests.support.chains import (
 )
 from tests.support.devices import desired_spec
 from tests.support.people import session_client
+from tests.unit.chains.attached import chains_at, lasting
 
 pytestmark = pytest.mark.usefixtures("catalogue")
 POINTS = "/api/v1/chains/attachment-points/"
@@ -43,14 +43,6 @@ def second_site():
     for number, (name, role) in enumerate((("b-box", "chains.classifier"), ("b-nf", "chains.server"))):
         device = Device.objects.create(name=name, site=site, kind="server", roles=[role], status="online")
         Interface.objects.create(device=device, name="fabric", mac=f"02:00:00:00:01:0{number}")
-
-
-def chains_at(classifier):
-    return {path["chain"] for path in desired_spec(classifier, "chains.classifier")["paths"]}
-
-
-def lasting(kind):
-    return list(Alarm.objects.filter(kind=kind, lasts=True).values_list("words", flat=True))
 
 
 def test_one_machine_needs_no_fabric():

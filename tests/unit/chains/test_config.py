@@ -13,7 +13,7 @@ from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from tests.support.chains import chain_body, deployed, runnable, type_body
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected
-from tests.unit.chains.test_deployments import Agents
+from tests.unit.chains.mock_agents import Agents
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("catalogue")]
 TYPES, CHAINS = "chains.nf_types", "chains.chains"

@@ -1,9 +1,7 @@
 """Deployments: make before break, safe to repeat, back to the old epoch when a device refuses."""
 
 import threading
-import time
 import uuid
-from collections.abc import Iterable
 from typing import Any
 
 import pytest
@@ -14,7 +12,7 @@ from apps.chains.models import Chain, Deployment, DeploymentStatus, Plan
 from apps.chains.services import apply_job, deployments
 from apps.chains.services.chains import chain_delete, chain_update
 from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import desired_state_applied, devices_reconcile, marked_reconcile
+from nfvportal.inventory.desired_states import devices_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface
 from nfvportal.jobs import services as jobs
 from nfvportal.jobs.models import Job, JobState
@@ -22,7 +20,6 @@ from nfvportal.jobs.runner import run_job
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.chains import (
     PARAMS,
-    agent_event,
     chain_body,
     chain_make,
     deployed,
@@ -33,6 +30,7 @@ from tests.support.chains import (
 )
 from tests.support.devices import desired_spec
 from tests.support.waiting import wait_until
+from tests.unit.chains.mock_agents import Agents
 
 pytestmark = pytest.mark.slow
 
@@ -267,55 +265,6 @@ def test_paths_are_given_once_kept_and_never_come_back(fabric: Devices) -> None:
     chain_delete(name="b", actor=None)
     fresh = deployed(runnable("b", ("monitor",)))
     assert len({fresh.chain.path, *(row.chain.path for row in rows)}) == 3
-
-
-class Agents:
-    """Devices that obey: they apply what they shall hold, and the classifier tells of every switch."""
-
-    def __init__(self) -> None:
-        self._stop = threading.Event()
-        self._thread = threading.Thread(target=self._obey, daemon=True)
-        self.refuses = ""
-        self.tells = True
-        self.late_s = 0.0  # how long after telling of a switch the classifier says that it applied its state
-
-    def __enter__(self) -> "Agents":
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        self._thread.join()
-
-    def _obey(self) -> None:
-        told: set[tuple[int, int]] = set()
-        silent_until_s = 0.0
-        while not self._stop.wait(0.02):
-            marked_reconcile()
-            state = DesiredState.objects.filter(role="chains.classifier").first()
-            spec = state.spec if state and self.tells else {"paths": [], "active": {}}
-            switched = {
-                (path["path"], spec["active"].get(str(path["path"]), 0)) for path in spec["paths"]
-            } - told
-            if self.late_s and any(epoch for _, epoch in switched):
-                silent_until_s = time.monotonic() + self.late_s
-            told |= switched
-            for path, epoch in switched:
-                agent_event(
-                    "chains.epoch_active", path=path, epoch=epoch, held_packets=2, waited_ms=0.5, lost=0
-                )
-            self._answer(DesiredState.objects.filter(role="chains.server"))
-            if state is not None and time.monotonic() >= silent_until_s:
-                self._answer([state])  # what was read above: it may have changed since
-        connection.close()
-
-    def _answer(self, states: Iterable[DesiredState]) -> None:
-        for state in states:
-            is_refused = state.role == self.refuses
-            desired_state_applied(
-                device_id=state.device_id, role=state.role, revision=state.revision, ok=not is_refused,
-                error="no room" if is_refused else "",
-            )  # fmt: skip
 
 
 @pytest.fixture

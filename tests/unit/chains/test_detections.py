@@ -12,7 +12,7 @@ from nfvportal.linux.commands import find_program
 from tests.support.automation import agent_reports
 from tests.support.chains import box_make, chain_make, deployed
 from tests.support.people import token_client
-from tests.unit.chains.test_alerts import FLOW, MATCH, SOURCE, report
+from tests.unit.chains.alert_reports import FLOW, MATCH, SOURCE, report
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("catalogue")]
 SUBFLOWS = [{**FLOW, "proto": 6}, {**FLOW, "proto": 6, "src": "10.0.1.1"}]

@@ -22,8 +22,8 @@ from nfvportal.lib.errors import InvalidInputError
 from tests.support.automation import deliver, shipped_rule_enable
 from tests.support.chains import deployed, plan_of, runnable
 from tests.support.interfaces import act, check_event, query, undo
-from tests.unit.chains.test_deployments import Agents
-from tests.unit.chains.test_drift import measure
+from tests.unit.chains.measurements import measure
+from tests.unit.chains.mock_agents import Agents
 
 
 @pytest.fixture

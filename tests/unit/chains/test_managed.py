@@ -9,8 +9,8 @@ from django.db import connection
 from django.utils import timezone
 
 from apps.chains.mapping import definition_of
-from apps.chains.models import Chain, NfType
-from apps.chains.services import apply_job, deployments, managed
+from apps.chains.models import Chain
+from apps.chains.services import deployments, managed
 from apps.chains.services.chains import chain_delete, chain_update
 from apps.chains.services.plans import usage_of_others
 from apps.chains.services.telemetry import classifier_samples_ingest
@@ -18,7 +18,7 @@ from apps.chains.tasks import reconcile
 from nfvportal.events.models import Event
 from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Site
+from nfvportal.inventory.models import DesiredState, Device
 from nfvportal.inventory.seeds import seed_demo
 from nfvportal.jobs import services as jobs
 from nfvportal.jobs.models import Job
@@ -26,44 +26,15 @@ from nfvportal.jobs.runner import run_job
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.chains import PARAMS, box_make, classifier_columns, deployed, runnable
 from tests.support.interfaces import act, check_event, query, undo
-from tests.unit.chains.test_deployments import Agents
+from tests.unit.chains.managed_chains import CORE_BPS, ensure, places, status
+from tests.unit.chains.managed_chains import box as box
+from tests.unit.chains.mock_agents import Agents
 
 pytestmark = pytest.mark.slow
-
-CORE_BPS = 80e6  # 1,000 bytes per 100 us
-
-
-@pytest.fixture
-def box(catalogue, monkeypatch):
-    """An attachment point with two cores at the site branch."""
-    monkeypatch.setattr(jobs, "enqueue", lambda job: None)
-    monkeypatch.setattr(apply_job, "POLL_S", 0.02)
-    monkeypatch.setattr(apply_job, "DRAIN_WITHIN_S", 0)  # the simulated agents do not report draining
-    NfType.objects.filter(slug="monitor").update(service={"mean_us": 100, "scv": 1, "is_waiting": False})
-    Site.objects.create(name="hq")
-    return box_make("box", "branch")
-
-
-def demand(port=1, cores=0.1, **fields):
-    match = {"dst": "10.2.0.200/32", "proto": "udp", "dst_port": [port]}
-    rate = {"rate_bps": cores * CORE_BPS, "packet_bytes": 1000}
-    return {"chain": f"c{port}", "functions": [{"type": "monitor"}], "match": match, **rate, **fields}
-
-
-def places(**fields):
-    return query("chains.places", source_site="branch", destination_site="hq", **demand(**fields))["places"]
-
-
-def ensure(**fields):
-    return act("chains.ensure", owner="test", attachment="box", **demand(**fields)).output["state"]
 
 
 def release():
     return act("chains.release", chain="c1", owner="test").output["state"]
-
-
-def status():
-    return query("chains.status", chains=["c1"])["chains"][0]
 
 
 def state_after_jobs():

@@ -14,8 +14,8 @@ from nfvportal.inventory.models import DesiredState, Device
 from nfvportal.jobs.models import Job
 from tests.support.chains import deployed, runnable
 from tests.support.interfaces import query
-from tests.unit.chains.test_managed import box as box
-from tests.unit.chains.test_managed import demand, ensure, places, status
+from tests.unit.chains.managed_chains import box as box
+from tests.unit.chains.managed_chains import demand, ensure, places, status
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from nfvportal.lib.errors import InvalidInputError
 from tests.support.chains import box_make, chain_make, classifier_columns, deployed, devices_answer, runnable
 from tests.support.devices import desired_spec
 from tests.support.people import session_client
-from tests.unit.chains.test_attachments import chains_at, lasting
+from tests.unit.chains.attached import chains_at, lasting
 
 pytestmark = pytest.mark.usefixtures("catalogue")
 CLASSIFIER, SERVER = "chains.classifier", "chains.server"

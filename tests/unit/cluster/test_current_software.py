@@ -25,12 +25,12 @@ from apps.cluster.services.readings import clusters_read
 from nfvportal.lab.programs import find_etcd
 from nfvportal.linux.commands import find_program, run_command
 from nfvportal.supervise.tether import tether
-from tests.device.cluster.test_etcd import _is_refused, _users_on, _why
+from tests.device.cluster.etcd_access import _is_refused, _users_on, _why
 from tests.support.etcd import etcd_run, free_port
 from tests.support.ovsdb import ovsdb_run, why_not
 from tests.support.waiting import wait_until
-from tests.unit.cluster.test_controllers import ACCESS, HOSTS, controllers_run, onos_tells
-from tests.unit.cluster.test_kinds import _enter
+from tests.unit.cluster.mock_controllers import ACCESS, HOSTS, controllers_run, onos_tells
+from tests.unit.cluster.rest_calls import _enter
 
 ROOT = Access(user="root", password="right")
 LOGIN = "/v3/auth/authenticate"

@@ -20,6 +20,7 @@ from tests.support.configuration import apply, assert_no_change, rejected
 from tests.support.consensus import API, NAMES, client_make, device_make
 from tests.support.devices import desired_spec, device_id
 from tests.support.people import session_client
+from tests.unit.cluster.rest_calls import members, send
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 SECTION = "cluster.deployments"
@@ -34,15 +35,6 @@ def shared():
 @pytest.fixture
 def admin():
     return session_client("admin")
-
-
-def members(*names):
-    return [{"device": name} for name in names]
-
-
-def send(admin, method, path, body=None):
-    headers = {} if method == "post" else {"If-Match": admin.get(API + path)["ETag"]}
-    return getattr(admin, method)(API + path, body, content_type="application/json", headers=headers)
 
 
 def report(deployment, name, state="running", age_s=0, sender="", **newer):

@@ -19,9 +19,9 @@ from nfvportal.inventory.models import Device, Interface
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.people import session_client
 from tests.unit.cluster.engine.routes.networks import delay_ms, has_way, network
-from tests.unit.cluster.formats.test_openflow import fabric
+from tests.unit.cluster.formats.ovs_fabric import fabric
 from tests.unit.cluster.kernels import batch
-from tests.unit.cluster.test_protections import specs
+from tests.unit.cluster.switch_specs import specs
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]

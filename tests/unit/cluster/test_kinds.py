@@ -17,17 +17,10 @@ from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface, Site
 from tests.support.ovsdb import Server, ovsdb_run, why_not
 from tests.support.people import session_client
-from tests.unit.cluster.test_controllers import controllers_run, onos_tells
+from tests.unit.cluster.mock_controllers import controllers_run, onos_tells
+from tests.unit.cluster.rest_calls import URL, _enter
 
 pytestmark = pytest.mark.django_db
-URL = "/api/v1/cluster/clusters/"
-
-
-def _enter(kind: str, endpoints: list[str], **fields: str) -> Cluster:
-    body = {"name": kind, "kind": kind, "endpoints": endpoints, **fields}
-    answer = session_client("admin").post(URL, body, content_type="application/json")
-    assert answer.status_code == 201, answer.content
-    return Cluster.objects.get(name=kind)
 
 
 def test_people_choose_among_the_kinds_that_can_be_asked() -> None:

@@ -22,7 +22,7 @@ from tests.support.configuration import rejected
 from tests.support.consensus import API
 from tests.support.devices import desired_spec, device_id
 from tests.support.people import session_client
-from tests.unit.cluster.test_deployments import members, send
+from tests.unit.cluster.rest_calls import members, send
 
 pytestmark = pytest.mark.django_db
 THREE = members("raft-1", "raft-2", "raft-3")

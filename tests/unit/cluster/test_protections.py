@@ -19,15 +19,9 @@ from nfvportal.inventory.desired_states import marked_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.inventory.services import entity_save
 from tests.support.people import session_client
+from tests.unit.cluster.switch_specs import specs
 
 pytestmark = pytest.mark.django_db
-ROLE = "cluster.switch"
-
-
-def specs() -> dict[str, Any]:
-    """What the switches shall do now."""
-    marked_reconcile()
-    return dict(DesiredState.objects.filter(role=ROLE).values_list("device__name", "spec"))
 
 
 @pytest.mark.slow

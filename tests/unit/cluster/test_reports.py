@@ -15,7 +15,7 @@ from apps.cluster.services.readings import clusters_read, reports_take
 from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.models import DesiredState, Device, Interface, Site
 from nfvportal.southbound.quota import Quota
-from tests.device.cluster.agent.test_member import Context
+from tests.device.cluster.agent.role_context import Context
 from tests.support.etcd import Etcd, etcd_run
 from tests.support.people import session_client
 from tests.support.web import eventually

@@ -1,11 +1,3 @@
 """Compiled loops for all tests of this folder, also where nobody ran ``make test`` before."""
 
-import pytest
-
-from apps.mptcp import engine
-from nfvportal.plane.jit.builds import wait_until_ready
-
-
-@pytest.fixture(scope="session", autouse=True)
-def _loops_compiled() -> None:
-    wait_until_ready(engine.KERNEL_SET)
+from tests.unit.mptcp.kernels import _loops_compiled as _loops_compiled

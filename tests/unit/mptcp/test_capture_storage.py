@@ -17,7 +17,7 @@ from nfvportal.servers.storage.options import storage_entry
 from nfvportal.supervise.paths import Paths
 from tests.support.mptcp_scene import capture_of, whole
 from tests.support.people import token_client
-from tests.unit.mptcp.test_captures import URL, read, uploaded
+from tests.unit.mptcp.uploads import URL, read, uploaded
 
 pytestmark = pytest.mark.django_db
 IN_MEMORY = "django.core.files.storage.InMemoryStorage"

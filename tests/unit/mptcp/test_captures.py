@@ -16,10 +16,9 @@ from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from tests.support.mptcp_scene import SceneConnection, capture_of, whole
 from tests.support.people import session_client, token_client
+from tests.unit.mptcp.uploads import URL, read, uploaded
 
 pytestmark = pytest.mark.django_db
-URL = "/api/v1/mptcp/captures/"
-Answer = dict[str, Any]
 
 
 @pytest.fixture(autouse=True)
@@ -38,20 +37,6 @@ def _clear() -> None:
 @pytest.fixture
 def operator() -> Client:
     return token_client("operator", can_write=True)
-
-
-def uploaded(client: Client, content: bytes, status: int = 202, **fields: Any) -> Answer:
-    file = SimpleUploadedFile("walk.pcap", content)
-    answer = client.post(URL, {"file": file, **fields})
-    assert answer.status_code == status, answer.content
-    return answer.json()
-
-
-def read(client: Client, content: bytes, **fields: Any) -> Answer:
-    """Upload, run the job, return the capture."""
-    made = uploaded(client, content, **fields)
-    run_job(made["job"])
-    return client.get(f"{URL}{made['id']}/").json()
 
 
 def test_upload_is_kept_and_read_by_a_job(operator: Client) -> None:

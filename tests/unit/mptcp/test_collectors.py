@@ -17,8 +17,8 @@ from apps.mptcp.services.samples import sensor_samples_ingest
 from apps.mptcp.services.sensors import sensor_set
 from nfvportal.audit.models import AuditEntry
 from nfvportal.inventory.models import Device, Interface
-from tests.device.mptcp.agent.test_collector import send
-from tests.device.mptcp.agent.test_sensor import Context, until
+from tests.device.mptcp.agent.exporter import send
+from tests.device.mptcp.agent.role_context import Context, until
 from tests.support import mptcp_containers as containers
 from tests.support import mptcp_packets as packets
 from tests.support.devices import desired_spec, device_id

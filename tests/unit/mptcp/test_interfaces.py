@@ -16,7 +16,7 @@ from tests.support.interfaces import act, check_event, query, undo
 from tests.support.mptcp_rows import connections_make, gateway_make
 from tests.support.mptcp_scene import SceneConnection, whole
 from tests.support.people import session_client
-from tests.unit.mptcp.test_live_association import seen
+from tests.unit.mptcp.sensor_records import seen
 
 pytestmark = pytest.mark.django_db
 FLOW = {"src": "2001:db8::9", "src_port": 40000, "dst": "2001:db8::1", "dst_port": 443}

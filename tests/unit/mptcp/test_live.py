@@ -30,7 +30,7 @@ from tests.support.mptcp_scene import SceneConnection, capture_of, whole
 from tests.support.people import token_client
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, in_database, token_of, user_make, web_serve
-from tests.unit.mptcp.test_live_association import records_of
+from tests.unit.mptcp.sensor_records import records_of
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 Data = dict[str, Any]

@@ -7,9 +7,7 @@ import pytest
 from django.contrib.auth.models import User
 from django.db import connection as database
 
-from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.engine.packets.record_batch import records_to_columns
-from apps.mptcp.engine.packets.records import PacketRecords
 from apps.mptcp.models import AssociationDomain, ChangeLog, Connection, Observer, Sensor, Subflow
 from apps.mptcp.selectors import domain_data
 from apps.mptcp.services import live_association
@@ -18,8 +16,8 @@ from apps.mptcp.services.live_association import domain_associate
 from apps.mptcp.services.record_log import log_append, log_entries, log_last
 from apps.mptcp.services.samples import sensor_samples_ingest
 from nfvportal.inventory.models import Device, DeviceKind, Site
-from tests.support.mptcp_packets import Segment
-from tests.support.mptcp_scene import SceneConnection, capture_of
+from tests.support.mptcp_scene import SceneConnection
+from tests.unit.mptcp.sensor_records import records_of, seen
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -28,20 +26,6 @@ pytestmark = pytest.mark.django_db(transaction=True)
 def gateway() -> Device:
     site = Site.objects.create(name=f"branch-{time.time_ns()}")
     return Device.objects.create(name="gw", site=site, kind=DeviceKind.GATEWAY, roles=["mptcp.sensor"])
-
-
-def records_of(segments: list[Segment]) -> PacketRecords:
-    return CaptureDecoder().feed(capture_of(segments, start_s=time.time()))
-
-
-def seen(gateway: Device, segments: list[Segment]) -> AssociationDomain:
-    """Let the gateway's sensor send packets, and a worker take them."""
-    sensor_samples_ingest(device_id=gateway.pk, columns=records_to_columns(records_of(segments)))
-    domain = AssociationDomain.objects.get()
-    while domain_associate(domain_id=domain.pk):
-        pass
-    domain.refresh_from_db()
-    return domain
 
 
 def forget_memory() -> None:

@@ -23,7 +23,7 @@ from tests import CHECKOUT
 from tests.support.mptcp_scene import SceneConnection
 from tests.support.services import Servers, _test_database_url, _wait_for_line
 from tests.support.waiting import wait_until
-from tests.unit.mptcp.test_live_association import records_of
+from tests.unit.mptcp.sensor_records import records_of
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 SCENES = 20

@@ -4,15 +4,10 @@ import pytest
 
 from apps.slices.models import Slice
 from apps.slices.services.assurance import slices_assure
+from tests.unit.slices.form import submit
 from tests.unit.slices.network import booked, create, settle
 
 pytestmark = pytest.mark.django_db
-
-
-def submit(client, path, action, form=None, **changes):
-    form = form or client.get(path).context["form"]
-    values = {field.name: field.value() for field in form if field.value() is not None}
-    return client.post(path, values | changes | {"action": action})
 
 
 @pytest.mark.slow

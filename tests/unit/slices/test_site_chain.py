@@ -9,8 +9,8 @@ from apps.slices.services.lifecycle import slice_save
 from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.chains import deployed, runnable
+from tests.unit.slices.form import submit
 from tests.unit.slices.network import MONITOR, create
-from tests.unit.slices.test_pages import submit
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 LINK = '<a href="/chains/site/">site</a>'

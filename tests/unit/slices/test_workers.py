@@ -16,7 +16,7 @@ from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from tests.support.examples import repetitions
 from tests.support.interfaces import query
-from tests.unit.chains.test_deployments import Agents
+from tests.unit.chains.mock_agents import Agents
 from tests.unit.slices.network import MONITOR, advance, booked, create
 from tests.unit.wan.reservations import confirm_reservations
 

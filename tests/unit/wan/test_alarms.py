@@ -7,37 +7,17 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
-from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
+from apps.wan.models import LinkState, SitePair
 from apps.wan.services.pairs import pair_delete
 from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
-from nfvportal.events.services import event_publish
 from nfvportal.inventory.models import Device, Interface
 from tests.support.demo import failed_event, restored_event
 from tests.unit.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.link_reports import _agent_connects, _lasting, _measure, _say
 
 pytestmark = pytest.mark.django_db
-
-
-def _say(state: str, *links: str, direction: str = "") -> None:
-    """Let both gateways say something of links; none: of all."""
-    rows = WanLink.objects.filter(link__name__in=links) if links else WanLink.objects.all()
-    for row in rows.select_related("pair"):
-        for device in (row.pair.gateway_a_id, row.pair.gateway_b_id):
-            values = {"state": state, "direction": direction, "since": timezone.now()}
-            LinkState.objects.update_or_create(wan_link=row, device_id=device, defaults=values)
-
-
-def _measure(rx_bps: float) -> None:
-    for row in WanLink.objects.all():
-        LinkLatest.objects.update_or_create(wan_link=row, defaults={"at": timezone.now(), "rx_bps": rx_bps})
-
-
-def _lasting() -> dict[str, str]:
-    """Compare, and return what lasts: kind -> subject."""
-    reconcile()
-    return dict(Alarm.objects.filter(lasts=True).values_list("kind", "subject"))
 
 
 def test_link_that_fails_is_told_at_once_and_cleared_when_it_is_back(pair: SitePair) -> None:
@@ -81,12 +61,6 @@ def test_ends_that_do_not_hear_each_other_are_cut_off_or_failover_is_off(pair: S
     )
     _say("up")
     assert _lasting() == {}
-
-
-def _agent_connects(name: str, *, is_new_boot: bool) -> None:
-    device = Device.objects.get(name=name)
-    told = {"at_s": timezone.now().timestamp(), "severity": "info", "subject": name, "device_id": device.pk}
-    event_publish(type="inventory.device_online", data={"is_new_boot": is_new_boot}, **told)
 
 
 def test_gateway_whose_peer_has_never_joined_raises_no_alarm(pair: SitePair) -> None:

@@ -23,7 +23,7 @@ from nfvportal.inventory.models import Device, Link, Site
 from tests.support.demo import failover_make
 from tests.support.devices import device_id
 from tests.support.people import session_client, token_client
-from tests.unit.wan.test_telemetry import gateway_columns
+from tests.unit.wan.sample_columns import gateway_columns
 
 pytestmark = pytest.mark.django_db
 API = "/api/v1/wan"

@@ -14,7 +14,7 @@ from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.demo import failed_event, restored_event
 from tests.support.people import token_client
-from tests.unit.wan.test_alarms import _lasting, _say
+from tests.unit.wan.link_reports import _lasting, _say
 
 pytestmark = pytest.mark.django_db
 

@@ -17,8 +17,8 @@ from nfvportal.events.models import Event
 from nfvportal.inventory.models import Site
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
-from tests.unit.wan.test_lan import MAC, add, change, device, lan_of, page_of, samples
-from tests.unit.wan.test_lan import admin as admin
+from tests.unit.wan.shop_lan import MAC, add, change, device, lan_of, page_of, samples
+from tests.unit.wan.shop_lan import admin as admin
 
 RULE = "deny any to any tcp:23"
 DENIAL = {

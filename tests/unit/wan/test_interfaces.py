@@ -8,10 +8,8 @@ from django.contrib.auth.models import User
 from apps.wan.declarations.links import ACTIONS, QUERIES
 from apps.wan.engine.traffic_classes import CLASSES
 from apps.wan.events import LINK_STATES
-from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair
 from apps.wan.selectors import map_get, subflow_list
-from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile
 from nfvportal.events.models import Event
 from nfvportal.interfaces.contract import StateConflictError
@@ -19,7 +17,7 @@ from nfvportal.inventory.models import Device, Site
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.interfaces import act, check_event, query, undo
 from tests.support.people import session_client
-from tests.unit.wan.test_alarms import _measure, _say
+from tests.unit.wan.link_reports import _measure, _say, spec
 
 pytestmark = pytest.mark.django_db
 HOME = {"1": "fiber", "2": "dsl", "3": "lte"}
@@ -31,10 +29,6 @@ REPLY = {"src": "10.2.0.10", "src_port": 443, "dst": "10.1.2.10", "dst_port": 40
 def all_up(pair):
     Device.objects.update(status="online")
     _say("up")
-
-
-def spec(gateway="gw-a"):
-    return parse_gateway_spec(gateway_spec(Device.objects.get(name=gateway)))[0].spec
 
 
 def links_of(*flows, user=None):

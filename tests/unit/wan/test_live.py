@@ -32,7 +32,7 @@ from tests.support.devices import device_id
 from tests.support.live import Follower, assert_stream_consistent, follow
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, in_database, token_of, user_make, web_serve
-from tests.unit.wan.test_telemetry import class_columns, gateway_columns, proxy_columns, subflow_columns
+from tests.unit.wan.sample_columns import class_columns, gateway_columns, proxy_columns, subflow_columns
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]
 Data = dict[str, Any]

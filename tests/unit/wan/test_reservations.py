@@ -16,9 +16,8 @@ from nfvportal.inventory.models import Link, Site
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.interfaces import act, query, undo
 from tests.support.people import session_client
+from tests.unit.wan.link_reports import _measure, _say, spec
 from tests.unit.wan.reservations import confirm_reservations
-from tests.unit.wan.test_alarms import _measure, _say
-from tests.unit.wan.test_interfaces import spec
 
 pytestmark = pytest.mark.usefixtures("pair")
 M = 1_000_000

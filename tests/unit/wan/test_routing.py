@@ -15,6 +15,7 @@ from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, DeviceMark, Link
 from tests.support.people import session_client
 from tests.unit.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.shop_lan import post
 
 ROUTERS = {"b1-gw": "10.100.1.2", "b2-gw": "10.100.2.2", "hq-gw": "10.200.0.2"}
 LAN = "10.50.0.0/24"
@@ -27,12 +28,6 @@ def admin(db):
     for gateway, address in ROUTERS.items():
         post(client, "bgp-neighbours", gateway=gateway, address=address, remote_as=65001)
     return client
-
-
-def post(client, table, status=201, **body):
-    response = client.post(f"/api/v1/wan/{table}/", body, content_type="application/json")
-    assert response.status_code == status, response.content
-    return response
 
 
 def report(gateway, *prefixes, error="", ago_s=0):

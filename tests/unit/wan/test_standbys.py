@@ -24,7 +24,7 @@ from nfvportal.inventory.reported_interfaces import interfaces_report
 from nfvportal.inventory.takeovers import NOT_READY, standby_alarms_sweep
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.demo import failed_event
-from tests.unit.wan.test_alarms import _lasting
+from tests.unit.wan.link_reports import _lasting
 
 pytestmark = pytest.mark.django_db
 KEYS = {"gw-a": "a" * 59 + "=", "gw-a2": "b" * 59 + "="}

@@ -13,7 +13,7 @@ from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.models import Link
 from tests.support.demo import failover_make
 from tests.support.people import session_client
-from tests.unit.wan.test_summaries import start as start
+from tests.unit.wan.reporting_gateway import start as start
 
 pytestmark = pytest.mark.django_db
 

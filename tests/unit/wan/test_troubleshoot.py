@@ -21,8 +21,8 @@ from nfvportal.alarms.services import alarms_sweep
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import DesiredState, Device, Link
 from tests.support.people import session_client
-from tests.unit.wan.test_alarms import _agent_connects, _lasting, _say
-from tests.unit.wan.test_tunnels import tell
+from tests.unit.wan.link_reports import _agent_connects, _lasting, _say
+from tests.unit.wan.tunnel_reports import tell
 
 pytestmark = pytest.mark.django_db
 DROP = {"check": "firewall", "status": "failed", "message": "<b> drops.", "fix": "Run `x`.", "links": ["dsl"]}

@@ -1,23 +1,19 @@
 """Links over the Internet: each gateway gets its end, and the other's public key as soon as that was told."""
 
-import time
 from typing import Any
 
 import pytest
-from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair, WanLink
 from apps.wan.selectors import link_data, wan_link_list
-from apps.wan.services.tunnels import tunnels_take
 from apps.wan.specs.gateway import gateway_spec
-from nfvportal.events.models import Event
 from nfvportal.inventory.models import Device, DeviceMark, Interface, Link
 from nfvportal.inventory.services import fields_save
 from nfvportal.lib.errors import InvalidInputError
+from tests.unit.wan.tunnel_reports import KEYS, tell
 
 pytestmark = pytest.mark.django_db
-KEYS = {"gw-a": "a" * 43 + "=", "gw-b": "b" * 43 + "="}
 
 
 @pytest.fixture
@@ -34,28 +30,6 @@ def link_of(name: str) -> Any:
     (asked,) = parse_gateway_spec(spec)
     assert asked.spec is not None, asked
     return asked.spec.links[0]
-
-
-def tell(name: str, **changes: object) -> None:
-    """Have a gateway tell its end of the fibre's tunnel."""
-    row = {
-        "link": "fiber",
-        "public_key": KEYS[name],
-        "is_up": True,
-        "endpoint": "198.51.100.7:4021",
-        "handshake_at_s": time.time() - 60,
-    }
-    data = {"pairs": [], "tunnels": [row | changes]}
-    device = Device.objects.get(name=name)
-    event = Event.objects.create(
-        type="wan.gateway.state",
-        device_id=device.pk,
-        device_name=name,
-        at=timezone.now(),
-        severity="info",
-        data=data,
-    )
-    tunnels_take([event])
 
 
 def test_both_ends_get_addresses_and_only_the_branch_knows_where_to_call(fiber: WanLink) -> None:

@@ -12,6 +12,7 @@ import pytest
 from apps.chains.agent.hosts.programs.live import merge_live
 from apps.chains.agent.hosts.programs.third_party import PROGRAMS, Nftables
 from apps.chains.engine.fields import Field
+from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.linux.commands import find_program, run_command
 from tests.support.foreign import missing_tool
@@ -160,3 +161,8 @@ class Delaying(Nftables):
 def use_program(type_: str, program: type[Nftables]) -> None:
     """Let a type be run by another program; to be called in the child that a test's body runs in."""
     PROGRAMS[type_] = (program, PROGRAMS[type_][1])
+
+
+FRAMES = list(
+    TrafficSource(TrafficMix(flow_count=100, text_ratio=0.1, texts=(b"GET /attack ",)), 5).frames(3000)
+)

@@ -16,8 +16,8 @@ from apps.chains.engine.plane.shim import HEADER_BYTES
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.plane.frame_ring import PACKET_MAX
-from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of, in_sequence
-from tests.device.chains.agent.test_replies_in_lab import PING, transfer
+from tests.device.chains.agent.rack_chains import ONE, chain_of, in_sequence
+from tests.device.chains.agent.rack_replies import PING, transfer
 from tests.support.rack import Rack, Run, rack
 from tests.support.waiting import wait_until
 

@@ -17,7 +17,7 @@ from tests.support import prying_nfs
 from tests.support.confined import assert_confined, prying_manifest
 from tests.support.nf_packages import write_distribution
 from tests.support.slots import SlotBench
-from tests.unit.chains.agent.packages.test_host import BAD, GOOD, Bench
+from tests.unit.chains.agent.packages.package_bench import BAD, GOOD, Bench
 
 pytestmark = pytest.mark.slow
 

@@ -13,7 +13,7 @@ from apps.chains.engine.chain import Chain, NfInstance, ServiceTime
 from apps.chains.engine.profiles import ActionProfile
 from nfvportal.lab.bring_up import require_tools
 from tests.device.chains.agent.attachment.box import NO_CHAIN, SERVER, _socket, running_box
-from tests.device.chains.agent.test_plane_in_lab import chain_of, in_sequence
+from tests.device.chains.agent.rack_chains import chain_of, in_sequence
 from tests.support import prying_nfs
 from tests.support.confined import assert_confined
 from tests.support.nf_packages import Environment, write_distribution

@@ -10,7 +10,7 @@ import pytest
 from nfvportal.linux.capabilities import kernel_capabilities
 from nfvportal.linux.realtime import PRECEDENCE
 from tests.device.chains.agent.attachment.box import running_box, specs_of
-from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
+from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace

@@ -14,8 +14,8 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from tests.device.chains.agent.test_plane_in_lab import ONE, PATIENT_US, RATE_PPS, TWO, chain_of
-from tests.device.chains.agent.test_replies_in_lab import FIREWALL, GENERATOR, NAT, PUBLIC, SINK
+from tests.device.chains.agent.rack_chains import ONE, PATIENT_US, RATE_PPS, TWO, chain_of
+from tests.device.chains.agent.rack_replies import FIREWALL, GENERATOR, NAT, PUBLIC, SINK
 from tests.support.rack import Rack, Run, rack
 from tests.support.waiting import wait_until
 

@@ -13,7 +13,7 @@ from apps.chains.agent.switch.drivers import BridgeMdb
 from apps.chains.engine.plane.steering import Group, groups_of, switch_groups
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from tests.device.chains.agent.test_plane_in_lab import (
+from tests.device.chains.agent.rack_chains import (
     HYBRID,
     NORTH_SOUTH,
     ONE,

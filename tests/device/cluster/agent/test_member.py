@@ -1,8 +1,7 @@
 """Agents beside the members of a cluster: each direction of each path, over a real network that loses packets."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from pathlib import Path
+from collections.abc import Mapping
 from typing import Any
 
 import pytest
@@ -10,26 +9,13 @@ import pytest
 from apps.cluster.agent import member
 from apps.cluster.agent.member import Member, parse_member_spec
 from nfvportal.lib.errors import InvalidInputError
+from tests.device.cluster.agent.role_context import Context
 from tests.support.etcd import etcd_run
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import eventually
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
-
-
-class Context:
-    """Keeps the newest sample."""
-
-    def __init__(self, device: str) -> None:
-        self.device, self.role, self.state_dir = device, "cluster.member", Path()
-        self.newest: Mapping[str, Sequence[Any]] = {}
-
-    def emit(self, event: str, data: Mapping[str, object], at_s: float | None = None) -> None:
-        raise AssertionError("only prepared relays send events")
-
-    def sample(self, columns: Mapping[str, Sequence[Any]]) -> None:
-        self.newest = columns
 
 
 def spec_of(name: str, **other: object) -> dict[str, Any]:

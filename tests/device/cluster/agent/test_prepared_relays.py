@@ -8,6 +8,7 @@ from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.models import Cluster
 from nfvportal.alarms.models import Alarm
+from tests.device.cluster.agent.relay_states import relayed, states
 from tests.device.cluster.etcd_bed import etcd_bed
 from tests.support.people import session_client
 from tests.support.waiting import wait_until
@@ -16,20 +17,6 @@ pytestmark = [pytest.mark.django_db, pytest.mark.lab, pytest.mark.slow]
 NO_FORWARDING = (
     "add table ip host; add chain ip host forward { type filter hook forward priority 0; policy drop; }"
 )
-
-
-def relayed(bed):
-    """Return the pairs whose TCP traffic the kernels send into a tunnel."""
-    return {
-        (name, peer)
-        for name in bed.hosts
-        for peer, host in bed.hosts.items()
-        if "nfvrelay" in bed.run(name, "ip", "route", "get", host.address, "ipproto", "6")
-    }
-
-
-def states(line):
-    return sorted(one.state for one in line.detours)
 
 
 def test_agents_bypass_a_cut_by_themselves():

@@ -19,6 +19,7 @@ from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import Routes
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import inside_network
+from tests.device.cluster.agent.switch_specs import GOOD, change
 from tests.support.waiting import wait_until
 from tests.unit.cluster.engine.routes.networks import K33
 from tests.unit.cluster.kernels import Kernels, batch
@@ -198,27 +199,6 @@ def test_links_that_were_gray_before_are_passed_over_soon() -> None:
             silence(one, link)
         one.apply()
         wait_until(one.all_arrive, "packets find ways around the broken links")
-
-
-def change(spec: Any, path: str, value: object) -> Any:
-    """Return a spec with another value at a path."""
-    spec = json.loads(json.dumps(spec))
-    *way, last = path.split(".")
-    place = spec
-    for step in way:
-        place = place[int(step) if step.isdigit() else step]
-    place[last] = value
-    return spec
-
-
-GOOD = {
-    "clusters": [
-        {
-            "number": 1, "source": "", "members": {"a": "10.0.0.1"}, "table": {"": {"a": ["x"]}, "x": {}},
-            "ports": {"x": {"interface": "eth1", "next_hop": "10.1.0.2"}},
-        }
-    ]
-}  # fmt: skip
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 import asyncio
 import signal
 import socket
-from collections.abc import Iterable
 from typing import Any
 
 import pytest
@@ -18,8 +17,9 @@ from apps.mptcp.agent.collector_worker import (
     Senders,
 )
 from nfvportal.lib.errors import InvalidInputError
-from tests.device.mptcp.agent.test_packet_filter import DATA
-from tests.device.mptcp.agent.test_sensor import Context, until
+from tests.device.mptcp.agent.exporter import send
+from tests.device.mptcp.agent.role_context import Context, until
+from tests.device.mptcp.agent.wire import DATA
 from tests.support import mptcp_containers as containers
 from tests.support import mptcp_packets as packets
 from tests.support.mptcp_containers import Seen
@@ -43,14 +43,6 @@ def ipfix(seq: int) -> bytes:
     frame = packets.frame(DATA.but(seq=seq))[:128]
     template = containers.ipfix_set(2, containers.ipfix_template(300, FRAME_FIELDS))
     return containers.ipfix([template, containers.ipfix_set(300, containers.ipfix_variable(frame))])
-
-
-def send(source: str, port: int, datagrams: Iterable[bytes]) -> None:
-    """Send datagrams from an address of loopback."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
-        link.bind((source, 0))
-        for datagram in datagrams:
-            link.sendto(datagram, ("127.0.0.1", port))
 
 
 @in_namespace

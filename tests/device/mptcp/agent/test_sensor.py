@@ -1,52 +1,22 @@
 """The sensor role in a real namespace: what it sends, what it counts, and interfaces that go and come back."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from apps.mptcp.agent.record_outlet import RecordOutlet, SourceCounts
 from apps.mptcp.agent.sensor import Sensor, SensorSpec, parse_sensor_spec
-from apps.mptcp.engine.packets.record_batch import BATCH_RECORDS_MAX, columns_to_records
+from apps.mptcp.engine.packets.record_batch import BATCH_RECORDS_MAX
 from apps.mptcp.engine.packets.records import PacketRecords
 from nfvportal.lib.errors import InvalidInputError
-from tests.device.mptcp.agent.test_packet_filter import DATA, make_wire, send
+from tests.device.mptcp.agent.role_context import Context, until
+from tests.device.mptcp.agent.wire import DATA, make_wire, send
 from tests.support import mptcp_packets as packets
 from tests.support.confined import assert_confined
-from tests.support.waiting import PATIENCE_S
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 SPEC: dict[str, Any] = {"interface": "right", "sampling_ratio": 1, "observer": 3}
-
-
-class Context:
-    """Keeps what a role tells."""
-
-    device, role, state_dir = "t", "mptcp.sensor", Path("/nowhere")
-
-    def __init__(self) -> None:
-        self.samples: list[Mapping[str, Sequence[Any]]] = []
-        self.events: list[tuple[str, Mapping[str, object]]] = []
-
-    def emit(self, event: str, data: Mapping[str, object], at_s: float | None = None) -> None:
-        self.events.append((event, data))
-
-    def sample(self, columns: Mapping[str, Sequence[object]]) -> None:
-        self.samples.append(columns)
-
-    def records(self) -> PacketRecords:
-        """Return all records told so far."""
-        return PacketRecords.joined([columns_to_records(columns) for columns in self.samples])
-
-
-async def until(condition: Any, within_s: float = PATIENCE_S) -> None:
-    """Wait for a condition."""
-    deadline_s = asyncio.get_running_loop().time() + within_s
-    while not condition():
-        assert asyncio.get_running_loop().time() < deadline_s, "not in time"
-        await asyncio.sleep(0.02)
 
 
 @in_namespace

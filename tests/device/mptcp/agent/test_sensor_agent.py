@@ -9,7 +9,7 @@ from pathlib import Path
 
 from apps.mptcp.engine.packets.record_batch import columns_to_records
 from nfvportal.conf.layout import IMPORT_ROOT
-from tests.device.mptcp.agent.test_packet_filter import DATA, make_wire, send
+from tests.device.mptcp.agent.wire import DATA, make_wire, send
 from tests.support import mptcp_packets as packets
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -11,7 +11,7 @@ from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import settings_record, uninstall
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.sysctls import managed_sysctls, read_sysctl
-from tests.device.wan.agent.test_tunnels import spec_of
+from tests.device.wan.agent.tunnel_bed import spec_of
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip

@@ -1,20 +1,14 @@
 """``manage.py lab`` against a running lab."""
 
 import json
-from io import StringIO
 
 import pytest
-from django.core.management import CommandError, call_command
+from django.core.management import CommandError
 
 from nfvportal.lab.client import LabClient
+from tests.device.nfvportal.lab.command import lab_command
 
 pytestmark = pytest.mark.lab
-
-
-def lab_command(client: LabClient, *words: str) -> str:
-    out = StringIO()
-    call_command("lab", "--socket", str(client.socket_path), *words, stdout=out, stderr=StringIO())
-    return out.getvalue()
 
 
 def test_status_shows_nodes_links_and_faults(branch_lab: LabClient) -> None:

@@ -13,7 +13,7 @@ from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
 from nfvportal.lab.topology import load_topology
 from nfvportal.lib.errors import InvalidInputError
-from tests.device.nfvportal.lab.test_command import lab_command
+from tests.device.nfvportal.lab.command import lab_command
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.lab

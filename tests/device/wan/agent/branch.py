@@ -213,3 +213,18 @@ class Pings:
             thread.join()
         assert self._result["exit_code"] == 0, self._result
         return self._count, set(json.loads(self._result["stdout"]))
+
+
+@pytest.fixture(scope="module")
+def whole_branch() -> Iterator[Branch]:
+    """Topology branch, all links up and the map at home."""
+    with running_branch() as branch:
+        yield branch
+
+
+@pytest.fixture
+def branch(whole_branch: Branch) -> Iterator[Branch]:
+    """The branch, well before the test and mended after it."""
+    whole_branch.mend()
+    yield whole_branch
+    whole_branch.mend()

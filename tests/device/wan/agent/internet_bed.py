@@ -23,7 +23,7 @@ from typing import Any
 
 from nfvportal.linux.syscalls import CLONE_NEWNET
 from tests.bed.network import SOCKETS, WITH_OWN_SOCKETS, run
-from tests.device.wan.agent.test_tunnels import HEADQUARTERS, spec_of
+from tests.device.wan.agent.tunnel_bed import HEADQUARTERS, spec_of
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.wan.agent.specs import CLASSES, PROXY

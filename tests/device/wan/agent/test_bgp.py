@@ -17,7 +17,7 @@ from apps.wan.agent.routing.bird import MAX_RECEIVED, Bird
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
 from nfvportal.linux import daemons
-from tests.device.wan.agent.test_tunnels import elsewhere, inside
+from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.lan_router import LanRouter, needs_bird
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json

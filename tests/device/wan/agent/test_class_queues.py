@@ -3,7 +3,6 @@
 import asyncio
 import re
 import socket
-import subprocess
 from typing import Any
 
 import pytest
@@ -16,11 +15,12 @@ from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
+from tests.device.wan.agent.host_firewall import run
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_wan_wires, changed
-from tests.unit.wan.engine.test_name_book import answer
-from tests.unit.wan.engine.test_unacknowledged import segment
+from tests.unit.wan.engine.dns_responses import answer
+from tests.unit.wan.engine.segments import segment
 
 PROBE_PORT = GATEWAY["probe"]["port"]
 
@@ -28,10 +28,6 @@ PROBE_PORT = GATEWAY["probe"]["port"]
 def sorted_pair(**more: Any) -> PairSpec:
     """Return a site pair with classes of traffic."""
     return parse_pair_spec({**GATEWAY, "classes": CLASSES, **more}, 12, "b1-hq")
-
-
-def run(*words: str) -> str:
-    return subprocess.run(words, capture_output=True, text=True, check=False).stdout
 
 
 def send(count: int, address: str, port: int, tos: int = 0) -> None:

@@ -11,7 +11,7 @@ from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.numbers import DETOUR_RULE
-from tests.device.wan.agent.test_packet_copies import datagram, numbers, wire
+from tests.device.wan.agent.copied_packets import datagram, numbers, wire
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed
 

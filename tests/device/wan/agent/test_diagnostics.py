@@ -18,13 +18,13 @@ from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import endpoint_names
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.agent import portal_names
-from tests.device.wan.agent import test_tunnels
-from tests.device.wan.agent.test_firewall_checks import BRANCH, nft, shell
-from tests.device.wan.agent.test_tunnels import elsewhere, inside, joined, spec_of, states
+from tests.device.wan.agent import tunnel_bed
+from tests.device.wan.agent.host_firewall import BRANCH, nft, shell
+from tests.device.wan.agent.tunnel_bed import elsewhere, inside, joined, spec_of, states
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
-pytestmark = test_tunnels.pytestmark
+pytestmark = tunnel_bed.needs_wireguard
 IDS = itertools.count(1)
 
 
@@ -75,13 +75,13 @@ def settings_for_tests(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(host_checks, "RESOLV_CONF", tmp_path / "resolv.conf")
     # The control sockets of wireguard-go are named by port and shared with tests that run in parallel.
     first = 50_000 + 2 * (os.getpid() % 5000)
-    monkeypatch.setattr(test_tunnels, "PORTS", {"fiber": first, "lte": first + 1})
+    monkeypatch.setattr(tunnel_bed, "PORTS", {"fiber": first, "lte": first + 1})
 
 
 @pytest.mark.slow
 @in_namespace
 def test_faults_at_a_headquarters_are_named_with_their_fixes(tmp_path: Path) -> None:
-    port = test_tunnels.PORTS["lte"]
+    port = tunnel_bed.PORTS["lte"]
 
     def scenario(hub: Operator) -> None:
         blocked = f"tunnel failed ['lte']: Firewall chain in (table ip guard) drops UDP port {port} on eth0"
@@ -120,7 +120,7 @@ def test_faults_at_a_headquarters_are_named_with_their_fixes(tmp_path: Path) -> 
         elsewhere(lambda wait: wait()) as (router, start_router),
         elsewhere(lambda wait: operate("a", tmp_path, lambda _: wait())) as (branch, start_branch),
     ):
-        test_tunnels.wire(branch, router)
+        tunnel_bed.wire(branch, router)
         add_wire("lan0", "10.2.0.1/24")
         shell(
             f"nft 'table ip guard {{ chain in {{ type filter hook input priority 0; udp dport {port} drop; }}; }}'"
@@ -135,7 +135,7 @@ def test_a_branch_names_a_private_headquarters_address_and_a_missing_route(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def scenario(branch: Operator) -> None:
-        report, port = branch.run(), test_tunnels.PORTS["fiber"]
+        report, port = branch.run(), tunnel_bed.PORTS["fiber"]
         assert (
             "nat failed ['fiber']: The branch connects to the headquarters at 172.31.0.2, a private" in report
         )
@@ -155,7 +155,7 @@ def test_a_branch_names_a_private_headquarters_address_and_a_missing_route(
         branch.expect("uplink failed ['fiber']: eth1 is up, but its provider does not reach the Internet.")
         branch.expect("dns skipped []: Name server 192.168.1.1 cannot be checked while the provider of eth1")
 
-    monkeypatch.setattr(test_tunnels, "HEADQUARTERS", "172.31.0.2")
+    monkeypatch.setattr(tunnel_bed, "HEADQUARTERS", "172.31.0.2")
     monkeypatch.setattr(endpoint_names, "_from_system", lambda _: [])
     monkeypatch.setattr(portal_names, "RESOLVER_FILES", ())
     (tmp_path / "b.pub").write_text("b" * 42 + "A=")

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.device.wan.agent.test_tunnels import PORTS
+from tests.device.wan.agent.tunnel_bed import PORTS
 from tests.device.wan.agent.two_sites import Site, two_sites
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until

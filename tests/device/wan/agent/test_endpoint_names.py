@@ -15,12 +15,21 @@ from apps.wan.agent.tunnels import endpoint_names
 from apps.wan.agent.tunnels.endpoint_names import EndpointNames
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from nfvportal.agent import portal_names
-from tests.device.wan.agent.test_tunnels import HEADQUARTERS, Kept, elsewhere, inside, spec_of, tunnels
-from tests.device.wan.agent.test_tunnels import pytestmark as needs_wireguard
+from tests.device.wan.agent.tunnel_bed import (
+    HEADQUARTERS,
+    Kept,
+    elsewhere,
+    inside,
+    needs_wireguard,
+    spec_of,
+    tunnels,
+)
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import eventually
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.unit.wan.agent.specs import changed
+
+pytestmark = needs_wireguard
 
 
 @pytest.fixture(autouse=True)

@@ -2,7 +2,6 @@
 
 import shutil
 import socket
-import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -24,10 +23,10 @@ from apps.wan.formats.gateway_spec import GatewaySettings, StandbySpec, parse_pa
 from apps.wan.formats.lan_spec import Dhcp, Forward, LanSpec, Network
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
-from tests.device.wan.agent.test_tunnels import spec_of
+from tests.device.wan.agent.host_firewall import BRANCH, nft, shell
+from tests.device.wan.agent.tunnel_bed import spec_of
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace
 
-BRANCH = parse_pair_spec(spec_of("a", ""))
 HOST, SERVER = "10.1.1.10", "10.2.0.10"
 DOCKER = """*filter
 :FORWARD DROP
@@ -41,11 +40,6 @@ DOCKER = """*filter
 -A DOCKER -d 172.17.0.2 -p tcp --dport 80 -j ACCEPT
 -A DOCKER-USER -j RETURN
 """
-
-
-def nft(rules: str, policy: str = "drop", *, family: str = "inet", before: str = "") -> str:
-    chain = f"chain pass {{ type filter hook forward priority 0; policy {policy}; {rules}\n}}"
-    return f"nft -f - <<END\ntable {family} own {{\n{before}\n{chain}\n}}\nEND"
 
 
 def docker(backend: str, more: str = "") -> str:
@@ -86,10 +80,6 @@ FIREWALLS = {
         "",
     ),
 }
-
-
-def shell(script: str) -> None:
-    subprocess.run(["sh", "-ec", script], check=True)
 
 
 def host_at(interface: str, address: str) -> socket.socket:

@@ -1,7 +1,6 @@
 """The gateway's role with several site pairs on a real kernel: what happens to one touches no other."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from typing import Any
 from unittest.mock import patch
 
@@ -14,47 +13,9 @@ from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.sysctls import IPV4
+from tests.device.wan.agent.pair_specs import at_headquarters, pair, state_of
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, Context, add_lan, add_wan_wires, changed, leaves_by
-
-Spec = dict[str, Any]
-
-
-def pair(number: int, **changes: object) -> Spec:
-    """Return site pair b<number> of a headquarters: own peers and prefixes, the interfaces of all."""
-    spec = {**changed(GATEWAY, ("side",), "b"), "number": number, "name": f"b{number}-hq", **changes}
-    spec["links"] = [
-        {
-            **link,
-            "name": f"b{number}-{link['name']}",
-            "peer": f"{link['peer'].rpartition('.')[0]}.{100 + number}",
-        }
-        for link in GATEWAY["links"]
-    ]
-    spec["virtual_subnets"] = [
-        {"index": index, "prefix": f"10.{20 + number}.{index}.0/24"} for index in (1, 2)
-    ]
-    spec["home"] = spec["map"] = {"1": f"b{number}-fiber", "2": f"b{number}-dsl"}
-    return spec
-
-
-def at_headquarters(body: Callable[[Gateway, Context], Awaitable[None]]) -> None:
-    """Run ``body`` with a new role on a device with two wide WAN networks."""
-    add_wan_wires(24)
-    add_lan()
-
-    async def live() -> None:
-        context = Context()
-        gateway = Gateway(context)
-        await body(gateway, context)
-        await gateway.close()
-
-    asyncio.run(live())
-
-
-def state_of(gateway: Gateway, name: str) -> Any:
-    pairs: Any = gateway.snapshot()["pairs"]
-    return next(pair for pair in pairs if pair["name"] == name)
 
 
 def since_of(state: Any) -> list[float]:

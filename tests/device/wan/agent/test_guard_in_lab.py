@@ -10,7 +10,7 @@ import pytest
 
 from nfvportal.linux.netfilter import NETLINK_NETFILTER
 from tests.device.wan.agent.internet_bed import FIBER, HOST, LTE, SERVER, InternetBed
-from tests.device.wan.agent.test_internet_in_lab import connects, datagram_source
+from tests.device.wan.agent.internet_probes import connects, datagram_source
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 

@@ -14,7 +14,7 @@ from apps.wan.agent.host import Host
 from apps.wan.engine.multipath_switches import HOST_SWITCHES, SENDER_BYTES
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import write_sysctls
-from tests.device.wan.agent.test_mptcp_netlink import connected
+from tests.device.wan.agent.mptcp_connection import connected
 from tests.support.waiting import eventually
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import HOST, Context, changed

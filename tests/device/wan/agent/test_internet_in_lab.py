@@ -1,10 +1,6 @@
 """Internet access with real agents, tunnels and packets."""
 
-import os
 import re
-import select
-import shutil
-import socket
 from collections.abc import Iterator
 
 import pytest
@@ -25,12 +21,10 @@ from tests.device.wan.agent.internet_bed import (
     internet_bed,
     receive,
 )
+from tests.device.wan.agent.internet_probes import connects, datagram_source, needs_root_and_wireguard
 from tests.support.waiting import wait_until
 
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"),
-]
+pytestmark = needs_root_and_wireguard
 OTHER_ADDRESS = {"fiber": LTE, "lte": FIBER}
 
 
@@ -38,23 +32,6 @@ OTHER_ADDRESS = {"fiber": LTE, "lte": FIBER}
 def bed() -> Iterator[InternetBed]:
     with internet_bed() as running:
         yield running
-
-
-def datagram_source(client: socket.socket, server: socket.socket, address: str = SERVER) -> str:
-    """Send a datagram, and return its source on arrival; empty if it is lost."""
-    client.sendto(b"x", (address, server.getsockname()[1]))
-    return server.recvfrom(8)[1][0] if select.select([server], [], [], 0.1)[0] else ""
-
-
-def connects(bed: InternetBed, node: str, address: str, port: int, origin: str = "net") -> bool:
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with (
-        bed.open(node, socket.SOCK_STREAM, port, family) as listener,
-        bed.open(origin, socket.SOCK_STREAM, 0, family) as client,
-    ):
-        listener.listen()
-        client.settimeout(0.2)
-        return client.connect_ex((address, port)) == 0
 
 
 def test_break_out_fails_over_without_the_headquarters_and_moves_open_flows(bed: InternetBed) -> None:

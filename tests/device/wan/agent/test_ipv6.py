@@ -14,11 +14,11 @@ from apps.wan.agent.qos.steering import ClassSteering
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.sysctls import IPV6, forward_ipv6
+from tests.device.wan.agent.ipv6_routes import KIND, left_by
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import CLASSES, DUAL, add_wan_wires
 
-KIND = 0x86DD
 BACKUP = {"name": "backup", "match": ["fd00:9::7/128"], "share": 0.2, "avoids": ["dsl"]}
 
 
@@ -29,14 +29,6 @@ def forward(side: str, server: str) -> None:
     packet = struct.pack("!IHBB16s16s20x4s", 6 << 28, 24, 6, 64, *ends, b"data")
     with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as lan:
         lan.sendto(packet, ("lan0-far", KIND, 0, 0, mac))
-
-
-def left_by(wires: socket.socket) -> str:
-    """Return the interface by which the next such segment left."""
-    while True:
-        packet, (name, *_) = wires.recvfrom(2000)
-        if packet.endswith(b"data") and name.startswith("wan"):
-            return str(name.removesuffix("-far"))
 
 
 @in_namespace

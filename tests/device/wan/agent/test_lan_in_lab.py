@@ -22,13 +22,18 @@ from tests.device.wan.agent.internet_bed import (
     internet_bed,
     receive,
 )
-from tests.device.wan.agent.test_internet_in_lab import connects, pytestmark  # noqa: F401
-from tests.device.wan.agent.test_packet_path_in_lab import HUB, WIRES
+from tests.device.wan.agent.internet_probes import (
+    connects,
+    needs_root_and_wireguard,
+)
+from tests.device.wan.agent.lan_specs import apply, lan
+from tests.device.wan.agent.packet_path import HUB, WIRES
 from tests.support.lan_clients import dhcp_lease, name_server, resolve
 from tests.support.waiting import PATIENCE_S, wait_until
 
+pytestmark = needs_root_and_wireguard
+
 GUEST, GUEST6, HOST6, MAC = "10.1.3.10", "fd00:3::10", "fd00:1::10", "02:00:00:00:03:10"
-STAFF = {"name": "staff", "interface": "lan0", "address": "10.1.1.1/24", "address6": "fd00:1::1/64"}
 DHCP = {"first": "10.1.3.100", "last": "10.1.3.101", "lease_minutes": 60}
 # Restarts the tracking of each tunnel until a packet of the headquarters comes first, as it may after a boot.
 REVERSE_TUNNELS = f"""
@@ -43,11 +48,6 @@ for _ in range(400):
 else:
     raise SystemExit(tunnels)
 """
-
-
-def lan(zone="internet_only", dhcp=None, **more):
-    guests = {"name": "guests", "interface": "lan1", "address": "10.1.3.1/24", "address6": "fd00:3::1/64"}
-    return {"networks": [STAFF, {**guests, "zone": zone, **({"dhcp": dhcp} if dhcp else {})}], **more}
 
 
 @pytest.fixture(scope="module")
@@ -69,11 +69,6 @@ def bed(whole_bed):
     ):
         whole_bed.run("guest", f"ip {command}")
     return whole_bed
-
-
-def apply(bed, mode="local", **settings):
-    bed.configure(mode, adds_default_route=mode == "headquarters", **settings)
-    bed.wait_applied()
 
 
 def wait_connects(bed, origin, node, address, port=PORT):

@@ -9,22 +9,13 @@ from hypothesis import strategies as st
 
 from nfvportal.linux.mptcp import PASSING_ID, MptcpEndpoint, MptcpKernel, _subflow
 from nfvportal.linux.netlink import NetlinkError
+from tests.device.wan.agent.mptcp_connection import connected
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip_json
 
 pytestmark = pytest.mark.skipif(
     not Path("/proc/sys/net/mptcp").is_dir(), reason="this kernel has no Multipath TCP"
 )
-
-
-def connected(protocol: int) -> tuple[socket.socket, socket.socket]:
-    """Return both ends of a connection over the loopback."""
-    with socket.socket(socket.AF_INET, socket.SOCK_STREAM, protocol) as listener:
-        listener.bind(("127.0.0.1", 0))
-        listener.listen()
-        client = socket.socket(socket.AF_INET, socket.SOCK_STREAM, protocol)
-        client.connect(listener.getsockname())
-        return client, listener.accept()[0]
 
 
 @in_namespace

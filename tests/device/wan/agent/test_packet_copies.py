@@ -2,8 +2,6 @@
 
 import contextlib
 import socket
-import struct
-from collections.abc import Iterator
 from contextlib import ExitStack
 from typing import Any
 
@@ -13,11 +11,9 @@ from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.qos.duplication import PacketDuplication, numbering, second_links
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
+from tests.device.wan.agent.copied_packets import datagram, numbers, state_of, wire
+from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed
-
-IPV4 = 0x0800
-MAC = bytes.fromhex("020000000001")
 
 
 def copied_pair(copies: str = "always", side: str = "a") -> PairSpec:
@@ -34,47 +30,6 @@ def reconcile(pair: PairSpec) -> None:
     if not numbering():
         pytest.skip("in a user namespace this kernel lets nobody change packets")
     PacketDuplication().reconcile([pair], {})
-
-
-def state_of(**links: tuple[str, int]) -> dict[str, Any]:
-    return {
-        "links": [
-            {"name": name, "state": state, "multiplier": multiplier}
-            for name, (state, multiplier) in links.items()
-        ]
-    }
-
-
-@contextlib.contextmanager
-def wire(name: str) -> Iterator[socket.socket]:
-    """Return what sends and receives at the far end of an interface."""
-    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(IPV4)) as end:
-        end.bind((f"{name}-far", IPV4))
-        end.settimeout(0.2)
-        yield end
-
-
-def datagram(to: str, source: str, target: str, port: int, number: int = 0) -> bytes:
-    """Return a frame to an interface of ours."""
-    mac = bytes.fromhex(ip_json(f"link show {to}")[0]["address"].replace(":", ""))
-    body = struct.pack("!HHHH", 7000, port, 12, 0) + b"call"
-    head = struct.pack("!BBHHHBBH", 0x45, 0, 32, number, 0, 64, 17, 0)
-    head += socket.inet_aton(source) + socket.inet_aton(target)
-    total = sum(struct.unpack("!10H", head))
-    total = (total & 0xFFFF) + (total >> 16)
-    head = head[:10] + struct.pack("!H", ~(total + (total >> 16)) & 0xFFFF) + head[12:]
-    return mac + MAC + struct.pack("!H", IPV4) + head + body
-
-
-def numbers(end: socket.socket) -> list[int]:
-    """Return the identification of each call that comes out of a wire."""
-    found = []
-    with contextlib.suppress(TimeoutError):
-        while True:
-            frame, sender = end.recvfrom(2000)
-            if frame.endswith(b"call") and sender[2] != socket.PACKET_OUTGOING:
-                found.append(int(struct.unpack_from("!H", frame, 18)[0]))
-    return found
 
 
 @in_namespace

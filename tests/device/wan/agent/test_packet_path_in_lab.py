@@ -19,11 +19,15 @@ from tests.device.wan.agent.internet_bed import (
     internet_bed,
     receive,
 )
-from tests.device.wan.agent.test_internet_in_lab import connects, pytestmark  # noqa: F401
+from tests.device.wan.agent.internet_probes import (
+    connects,
+    needs_root_and_wireguard,
+)
+from tests.device.wan.agent.packet_path import HUB, WIRES, table
 from tests.support.waiting import wait_until
 
-HUB = "10.2.0.1"
-WIRES = {FIBER: "fiber", LTE: "lte", HEADQUARTERS: "hq"}
+pytestmark = needs_root_and_wireguard
+
 FOREIGN = f'iifname . ip saddr {{ "fiber" . {LTE}, "lte" . {FIBER}, "fiber" . {HOST}, "lte" . {HOST} }} counter drop'
 
 
@@ -31,17 +35,6 @@ FOREIGN = f'iifname . ip saddr {{ "fiber" . {LTE}, "lte" . {FIBER}, "fiber" . {H
 def bed():
     with internet_bed() as running:
         yield running
-
-
-@contextmanager
-def table(bed, node, hook, rule):
-    """Add one rule on a node; yield a function that returns its counter."""
-    kind = "nat hook prerouting priority dstnat" if hook == "dnat" else f"filter hook {hook} priority -200"
-    bed.run(node, f"nft table ip own_{hook} {{ chain own {{ type {kind}; {rule}; }}; }}")
-    try:
-        yield lambda: int(re.findall(r"packets (\d+)", bed.run(node, f"nft list table ip own_{hook}"))[0])
-    finally:
-        bed.run(node, f"nft delete table ip own_{hook}")
 
 
 def is_answered(bed, node, address, port=PORT):

@@ -15,11 +15,16 @@ from tests.device.wan.agent.internet_bed import (
     internet_bed,
     receive,
 )
-from tests.device.wan.agent.test_internet_in_lab import datagram_source, pytestmark  # noqa: F401
-from tests.device.wan.agent.test_lan_in_lab import apply, lan
-from tests.device.wan.agent.test_packet_path_in_lab import table
+from tests.device.wan.agent.internet_probes import (
+    datagram_source,
+    needs_root_and_wireguard,
+)
+from tests.device.wan.agent.lan_specs import apply, lan
+from tests.device.wan.agent.packet_path import table
 from tests.support.lan_clients import name_server, resolve
 from tests.support.waiting import wait_until
+
+pytestmark = needs_root_and_wireguard
 
 
 @pytest.fixture(scope="module")

@@ -5,7 +5,7 @@ import contextlib
 import os
 import socket
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,22 +16,14 @@ import pytest
 from apps.wan.agent.proxy import part
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
-from nfvportal.linux.syscalls import inside_network
-from tests.device.wan.agent.test_proxy_faults import BRANCH, HUB_PROXY, without_realtime
-from tests.device.wan.agent.test_tunnels import elsewhere, inside
+from tests.device.wan.agent.proxy_specs import BRANCH, HUB, at, without_realtime
+from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace
 from tests.unit.wan.agent.specs import GATEWAY, own_gateway
 
 SERVER = ("10.2.0.10", 80)
 SIZE = 2_000_000
-HUB = {
-    **BRANCH,
-    "side": "b",
-    "links": [{**link, "local": link["peer"], "peer": link["local"]} for link in GATEWAY["links"]],
-    "remote_prefixes": [],
-    "proxy": HUB_PROXY,
-}
 
 
 @without_realtime()
@@ -46,12 +38,6 @@ def serve(spec: dict[str, Any], wait: Callable[[], object]) -> None:
     part.GRACE_S.update(peer=0, process=0)
     with patch("apps.wan.agent.gateway.RECONCILE_EVERY_S", 60):
         asyncio.run(live())
-
-
-@contextlib.contextmanager
-def at(pid: int) -> Iterator[None]:
-    with Path(f"/proc/{pid}/ns/net").open("rb") as namespace, inside_network(namespace.fileno()):
-        yield
 
 
 def wire_up(branch: int, hub: int, client: int) -> None:

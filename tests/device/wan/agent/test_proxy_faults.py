@@ -3,9 +3,7 @@
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable
-from functools import partial
 from typing import Any
-from unittest.mock import Mock, patch
 
 import pytest
 
@@ -17,15 +15,11 @@ from nfvportal.linux.commands import run_program
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.syscalls import write_sysctls
 from tests.device.wan.agent.many_pairs import ManyPairs
+from tests.device.wan.agent.proxy_specs import BRANCH, HUB_PROXY, PROBE, without_realtime
 from tests.support.waiting import PATIENCE_S
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
-from tests.unit.wan.agent.specs import GATEWAY, PROXY, add_lan, add_wan_wires, own_gateway
+from tests.unit.wan.agent.specs import PROXY, add_lan, add_wan_wires, own_gateway
 
-# Fast probes, or real-time priority, would leave an emulated CPU no time for the proxy.
-without_realtime = partial(patch, "os.sched_setscheduler", new=Mock(side_effect=PermissionError))
-PROBE = {**GATEWAY["probe"], "interval_ms": 1000, "multiplier": 50}
-BRANCH = {**GATEWAY, "probe": PROBE, "proxy": PROXY}
-HUB_PROXY = {"hosts": PROXY["peer_hosts"], "peer_hosts": PROXY["hosts"], "addresses": [PROXY["peer"]]}
 HUB = {**BRANCH, "side": "b", "remote_prefixes": [], "proxy": HUB_PROXY}
 
 

@@ -2,7 +2,6 @@
 
 import random
 import socket
-import struct
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -20,15 +19,11 @@ from apps.wan.engine.hedging import Hedge
 from apps.wan.engine.map_planner import Move
 from apps.wan.engine.packet_repair import as_on_wire
 from apps.wan.engine.unacknowledged import LAYOUTS, data_of
-from apps.wan.formats.gateway_spec import parse_pair_spec
-from apps.wan.formats.pair_spec import PairSpec
+from tests.device.wan.agent.replay_wires import RATE_BPS, UDP, Wire, frame, two_links
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
-from tests.unit.wan.engine.test_packet_repair import pseudo_header, summed
-from tests.unit.wan.engine.test_unacknowledged import segment
+from tests.unit.wan.engine.segments import pseudo_header, segment, summed
 
-TCP, UDP = 6, 17
-RATE_BPS = 20_000_000
 PEER_MAC = "02:00:00:00:00:02"
 
 
@@ -49,26 +44,8 @@ def add_wire(name: str, net: str) -> None:
     ip(f"neigh add {net}.2 lladdr {PEER_MAC} dev {name}")
 
 
-def frame(source: str, number: int, protocol: int = TCP, size: int = 60) -> bytes:
-    """Return an Ethernet frame with an IPv4 packet that carries a number."""
-    addresses = IPv4Address(source).packed + IPv4Address("10.2.0.10").packed
-    header = struct.pack("!BBHHHBBH", 0x45, 0, 20 + size, 0, 0, 64, protocol, 0) + addresses
-    return bytes(12) + b"\x08\x00" + header + number.to_bytes(4) + bytes(size - 4)
-
-
 def number_of(packet: bytes) -> int:
     return int.from_bytes(packet[20:24])
-
-
-class Wire:
-    """Sends frames out of an interface, as forwarding would."""
-
-    def __init__(self, interface: str) -> None:
-        self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
-        self._socket.bind((interface, 0))
-
-    def send(self, data: bytes) -> None:
-        self._socket.send(data)
 
 
 class FarEnd:
@@ -158,24 +135,6 @@ def test_a_ring_forgets_and_goes_on() -> None:
     wire.send(frame("10.1.1.10", 7))
     wait_until(lambda: held(ring, 0.0) == [7], "it keeps again")
     ring.close()
-
-
-def two_links() -> PairSpec:
-    """Return side a with links one and two and subnets 1 and 2."""
-    links = [
-        {"name": name, "interface": interface, "local": f"{net}.1", "peer": f"{net}.2", "rate_bps": RATE_BPS}
-        for name, interface, net in (("one", "w1", "192.0.2"), ("two", "w2", "198.51.100"))
-    ]
-    spec = {
-        "side": "a",
-        "links": links,
-        "virtual_subnets": [{"index": index, "prefix": f"10.1.{index}.0/24"} for index in (1, 2)],
-        "remote_prefixes": ["10.2.0.0/24"],
-        "map": {"1": "one", "2": "one"},
-        "epoch": 1,
-        "probe": {"port": 3784, "key": "5a" * 32},
-    }
-    return parse_pair_spec(spec)
 
 
 def on_two_wires(body: Callable[[Replayer, Wire, FarEnd], None]) -> None:

@@ -14,8 +14,8 @@ from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.replay_ring import ReplayRing
 from nfvportal.lib.errors import InvalidInputError
 from tests.device.wan.agent import two_sites
+from tests.device.wan.agent.host_firewall import run
 from tests.device.wan.agent.reserved_load import reservation
-from tests.device.wan.agent.test_class_queues import run
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import CLASSES, DUAL, PROXY, Context, add_lan, add_wan_wires

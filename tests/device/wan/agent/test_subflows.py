@@ -17,7 +17,7 @@ from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.sysctls import forward_ipv6
-from tests.device.wan.agent.test_ipv6 import KIND, left_by
+from tests.device.wan.agent.ipv6_routes import KIND, left_by
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web import eventually
 from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json

@@ -28,6 +28,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
 from nfvportal.plane.packet_socket import FRAME_MAX
 from tests.device.chains.agent.foreign_bed import (
+    FRAMES,
     OPEN,
     RULESET,
     TWIN,
@@ -43,9 +44,6 @@ from tests.support.confined import assert_confined
 from tests.support.foreign import ADDRESS_RULES, ADDRESS_TWIN, BridgedTwin, missing_tool
 from tests.support.waiting import wait_until
 
-FRAMES = list(
-    TrafficSource(TrafficMix(flow_count=100, text_ratio=0.1, texts=(b"GET /attack ",)), 5).frames(3000)
-)
 PARTS = FrameParts(b"\x0a\1\0\1", b"\xc0\xa8\0\1", TCP, b"hello", 1000, 80)
 
 

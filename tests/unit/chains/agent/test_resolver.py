@@ -11,7 +11,7 @@ from apps.chains.agent.classifier.matching import EGRESS, INGRESS
 from apps.chains.agent.classifier.neighbours import REFRESH_S, TRIES, Resolver
 from apps.chains.engine.packets.resolution import Resolution, reply_frame, request_frame, resolution_of
 from apps.chains.engine.plane.addresses import ChainAddress
-from tests.unit.chains.agent.fast.test_next_hops import BACK, HOST, OTHER, ROUTER, THERE, WEB, Bench, frame
+from tests.unit.chains.agent.fast.next_hop_bench import BACK, HOST, OTHER, ROUTER, THERE, WEB, Bench, frame
 
 PUBLIC, GATEWAY = ip_address("203.0.113.5").packed, ip_address("203.0.113.254").packed
 TAG = bytes.fromhex("81000005")

@@ -10,7 +10,7 @@ from apps.chains.engine.openflow import messages as of
 from apps.chains.engine.openflow.steering import steering_held
 from nfvportal.lib.errors import InvalidInputError
 from tests.support import openflow_peer
-from tests.unit.chains.engine.test_openflow_steering import MACS, PORTS, ToySwitch, target
+from tests.unit.chains.engine.toy_switch import MACS, PORTS, ToySwitch, target
 
 BAD_OUT_GROUP, OUT_OF_GROUPS, BAD_TYPE = of.Error(2, 9), of.Error(6, 3), of.Error(1, 1)
 

@@ -11,8 +11,8 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.plane.shim import Shim, shim_encode
 from apps.chains.engine.planning.cautions import ADDED_BYTES, FABRIC_MTU, FABRIC_ROOM, cautions_of
+from tests.unit.chains.engine.analysed_chains import chain_of
 from tests.unit.chains.engine.nf_cases import PARAMS
-from tests.unit.chains.engine.test_analysis import chain_of
 
 
 def test_figures_are_those_of_the_data_plane() -> None:

@@ -14,9 +14,9 @@ from apps.chains.engine.planning.cost import planning_cost
 from apps.chains.engine.profiles import ActionProfile, Flag
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.examples import examples
+from tests.unit.chains.engine.analysed_chains import chain_of
 from tests.unit.chains.engine.baselines import full_parallel_root
 from tests.unit.chains.engine.planner_twin import all_nodes, random_chain
-from tests.unit.chains.engine.test_analysis import chain_of
 
 SHARED, HEADER, FULL = Copy.SHARED, Copy.HEADER, Copy.FULL
 

@@ -16,6 +16,7 @@ from apps.chains.engine.planning.region_search import search
 from apps.chains.engine.planning.room import cores_of, room_of
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.examples import examples
+from tests.unit.chains.engine.analysed_chains import chain_of
 from tests.unit.chains.engine.baselines import full_parallel_root, greedy_segments_root
 from tests.unit.chains.engine.planner_twin import (
     SIZES,
@@ -26,7 +27,6 @@ from tests.unit.chains.engine.planner_twin import (
     random_constants,
     random_servers,
 )
-from tests.unit.chains.engine.test_analysis import chain_of
 from tests.unit.chains.engine.valid_root import is_valid_root
 
 COSTS = CostConstants()

@@ -18,7 +18,7 @@ from apps.chains.engine.profiles import Flag, StateScope
 from apps.chains.engine.proof.differential import compare, run_sequential, run_table, verify_plan
 from apps.chains.engine.proof.synthetic_nf import synthetic_nfs
 from nfvportal.sdk import nf as sdk
-from tests.device.chains.agent.test_plane_in_lab import chain_of
+from tests.device.chains.agent.rack_chains import chain_of
 from tests.unit.chains.engine.random_cases import (
     SERVERS,
     case_frames,

@@ -7,7 +7,7 @@ import pytest
 from apps.chains.engine.chain import Chain, CostConstants, Server, ServiceTime
 from apps.chains.engine.hybrid import Infeasible, Plan, leaves
 from apps.chains.engine.planning.routes import Known, plan_routes, split_by
-from tests.unit.chains.engine.test_analysis import chain_of
+from tests.unit.chains.engine.analysed_chains import chain_of
 
 SERVERS = [Server(name, 4) for name in "abc"]
 COSTS = CostConstants()

@@ -8,7 +8,7 @@ import yaml
 from apps.chains.engine.plane.steering import Group, group_mac
 from apps.chains.formats.chain_file import chain_file_read
 from apps.chains.formats.export import chain_export, openflow_write
-from tests.unit.chains.formats.test_chain_file import FILE
+from tests.unit.chains.formats.sample_file import FILE
 
 
 def test_tosca_has_one_criterion_per_port_and_all_functions_in_order() -> None:

@@ -12,7 +12,7 @@ from apps.chains.formats.placement_file import PlacementFileError, placement_fil
 from apps.chains.formats.placement_json import before_parse, placement_to_json
 from nfvportal.lib.errors import InvalidInputError
 from tests.unit.chains.engine.placement_twin import assert_valid_placement
-from tests.unit.chains.management.test_chain import run
+from tests.unit.chains.management.command import run
 
 MANY = """\
 servers:

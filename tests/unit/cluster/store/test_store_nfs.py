@@ -11,7 +11,7 @@ from nfvportal.sdk import Store, StoreAccessError
 from nfvportal.sdk.nf import NetworkFunction, Profile, Verdict
 from tests.support.consensus import deployed
 from tests.support.nf_packages import write_distribution
-from tests.unit.chains.agent.packages.test_host import Bench, frame
+from tests.unit.chains.agent.packages.package_bench import Bench, frame
 
 TRAP, OTHER = frame(23), frame(80)
 

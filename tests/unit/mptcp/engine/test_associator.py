@@ -7,9 +7,7 @@ import pytest
 from apps.mptcp.engine.answers.values import (
     AlarmKind,
     ChangeKind,
-    Connection,
     EvidenceKind,
-    FlowKey,
     SubflowState,
 )
 from apps.mptcp.engine.connections.associator import Associator
@@ -17,10 +15,8 @@ from apps.mptcp.engine.evidence.token_table import derive
 from apps.mptcp.engine.packets.records import Has, address_halves
 from apps.mptcp.engine.thresholds import SIBLINGS_MAX, AssociatorConfig
 from tests.support.mptcp_wire import FIN, RST, START_S, SYN, SYN_ACK, Wire
+from tests.unit.mptcp.engine.sample_subflows import FAR, LTE, WIFI, are_siblings, found, key_of
 
-WIFI = ("10.0.0.1", 1000, "10.9.0.1", 443)
-LTE = ("10.0.1.1", 1001, "10.9.0.1", 443)
-FAR = ("10.200.0.1", 1002, "10.9.0.1", 443)  # its client's address is the higher one
 KEY_A, KEY_B = 0x1234_5678_9ABC_DEF1, 0xFEDC_BA98_7654_3211
 TOKEN_B, IDSN_B = derive(KEY_B, 1)
 IDSN_A = derive(KEY_A, 1)[1]
@@ -42,22 +38,6 @@ def join(wire: Wire, flow: tuple[str, int, str, int] = LTE, at_s: float = 1.0, t
     wire.put(
         flow, at_s, tcp_flags=SYN, seq=300, has=int(Has.JOIN | Has.TOKEN), token=token, address_id=address_id
     )
-
-
-def key_of(flow: tuple[str, int, str, int]) -> FlowKey:
-    client, port, server, far = flow
-    ends = sorted(((address_halves(client), client, port), (address_halves(server), server, far)))
-    return FlowKey(ends[0][1], ends[0][2], ends[1][1], ends[1][2])
-
-
-def found(machine: Associator, flow: tuple[str, int, str, int]) -> Connection:
-    connection = machine.lookup(key_of(flow))
-    assert connection is not None
-    return connection
-
-
-def are_siblings(machine: Associator, *flows: tuple[str, int, str, int]) -> bool:
-    return len({found(machine, flow).id for flow in flows}) == 1
 
 
 def test_a_join_names_the_token_of_the_key() -> None:

@@ -2,7 +2,7 @@
 
 from apps.mptcp.engine.packets.records import Has
 from tests.support.mptcp_wire import SYN, Wire
-from tests.unit.mptcp.engine.test_associator import FAR, LTE, WIFI, are_siblings, found
+from tests.unit.mptcp.engine.sample_subflows import FAR, LTE, WIFI, are_siblings, found
 
 
 def test_a_port_that_is_used_again_at_once_does_not_join_its_two_connections() -> None:

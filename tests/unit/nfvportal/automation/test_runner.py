@@ -27,7 +27,7 @@ from nfvportal.plugins.schema import Field
 from tests.support.automation import deliver, publish, rule_make
 from tests.support.interfaces import act
 from tests.support.web import user_make
-from tests.unit.wan.test_alarms import _say
+from tests.unit.wan.link_reports import _say
 
 pytestmark = pytest.mark.django_db
 ONLINE = "inventory.device_online"

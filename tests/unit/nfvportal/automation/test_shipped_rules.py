@@ -12,7 +12,7 @@ from nfvportal.inventory.models import Device
 from tests.support.automation import agent_reports, deliver, shipped_rule_enable
 from tests.support.devices import desired_spec
 from tests.support.interfaces import query, undo
-from tests.unit.wan.test_alarms import _say
+from tests.unit.wan.link_reports import _say
 
 pytestmark = pytest.mark.django_db
 

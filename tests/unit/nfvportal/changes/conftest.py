@@ -3,23 +3,11 @@
 import pytest
 
 from apps.wan.models.lan import ZonePolicy
-from nfvportal.config.models import ChangeSet
 from tests.support.configuration import apply
-from tests.support.form_pages import FormPage
-from tests.support.people import session_client
-from tests.unit.wan.test_lan import admin, branch_add  # noqa: F401
-
-SHOP = "/wan/gateways/shop-gw"
-
-
-def revert_page(client, row=None):
-    return FormPage(client, f"{(row or ChangeSet.objects.first()).get_absolute_url()}revert/")
-
-
-def restricted(role, site):
-    client = session_client(role, name=f"{role}-{site}")
-    apply({"users": [{"name": f"{role}-{site}", "sites": [site]}]})
-    return client
+from tests.unit.wan.shop_lan import (
+    admin,  # noqa: F401
+    branch_add,
+)
 
 
 @pytest.fixture

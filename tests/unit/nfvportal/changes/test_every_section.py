@@ -21,8 +21,8 @@ from nfvportal.plugins.registry import registry
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
-from tests.unit.nfvportal.changes.conftest import restricted, revert_page
-from tests.unit.nfvportal.plugins import test_app_configuration as filled
+from tests.unit.nfvportal.changes.edit_pages import restricted, revert_page
+from tests.unit.nfvportal.plugins import filled_apps as filled
 from tests.unit.nfvportal.route_rules import BY_SITE, REST
 
 # Section -> the key of an object, a field, and two new values.

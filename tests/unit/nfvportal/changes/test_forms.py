@@ -17,8 +17,8 @@ from nfvportal.config.services import config_export
 from nfvportal.inventory.models import Link
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
-from tests.unit.nfvportal.changes.conftest import SHOP, revert_page
-from tests.unit.wan.test_lan import GUESTS, add, device, lan_of
+from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page
+from tests.unit.wan.shop_lan import GUESTS, add, device, lan_of
 
 pytestmark = pytest.mark.slow
 

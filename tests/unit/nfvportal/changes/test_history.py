@@ -17,8 +17,8 @@ from nfvportal.inventory.site_removal import site_remove
 from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from tests.support.configuration import apply
-from tests.unit.nfvportal.changes.conftest import revert_page
-from tests.unit.wan.test_lan import CAMERA, add, change, device, state_report
+from tests.unit.nfvportal.changes.edit_pages import revert_page
+from tests.unit.wan.shop_lan import CAMERA, add, change, device, state_report
 
 pytestmark = pytest.mark.slow
 API = "/api/v1/config/changes/"

@@ -18,8 +18,8 @@ from nfvportal.notices.models import Silence
 from nfvportal.notices.recurrence import occurrences
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
-from tests.unit.nfvportal.changes.conftest import SHOP, revert_page
-from tests.unit.wan.test_lan import branch_add, device, lan_of
+from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page
+from tests.unit.wan.shop_lan import branch_add, device, lan_of
 
 
 def roll_out(page, monkeypatch, after_stage=lambda: None):

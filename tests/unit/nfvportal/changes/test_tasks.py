@@ -11,9 +11,9 @@ from nfvportal.inventory.models import Link
 from nfvportal.inventory.services import device_authenticate, device_token_rotate
 from tests.support.configuration import apply
 from tests.support.form_pages import FormPage
-from tests.unit.nfvportal.changes.conftest import SHOP, revert_page
+from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page
 from tests.unit.wan.branches import device_make
-from tests.unit.wan.test_lan import GUESTS, add, device, lan_of, pairs_of
+from tests.unit.wan.shop_lan import GUESTS, add, device, lan_of, pairs_of
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from apps.wan.engine.reservation_spec import parse_matches
 from nfvportal.config.services import config_diff
 from nfvportal.inventory.models import Device
 from nfvportal.rest.strict import StrictSerializer
-from tests.unit.wan.test_lan import CAMERA, GUESTS, add, lan_of
+from tests.unit.wan.shop_lan import CAMERA, GUESTS, add, lan_of
 
 OBJECTS = {
     "wan.networks": {"gateway": "shop-gw", **GUESTS},

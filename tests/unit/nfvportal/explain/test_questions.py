@@ -12,17 +12,17 @@ from nfvportal.linux.trace_records import Packet
 from nfvportal.southbound.session import DeliverAnswer, Ignore, Send
 from tests.support.web import in_database
 from tests.unit.nfvportal.agent.echo import Echo
-from tests.unit.nfvportal.southbound.test_agent_portal import (  # noqa: F401 (fixtures)
+from tests.unit.nfvportal.southbound.open_session import _open
+from tests.unit.nfvportal.southbound.served_agent import (
     _applied,
     _device,
     _status,
-    _table,
+    _table,  # noqa: F401 (fixtures)
     _want,
     running_agent,
-    server,
-    token,
+    server,  # noqa: F401 (fixtures)
+    token,  # noqa: F401 (fixtures)
 )
-from tests.unit.nfvportal.southbound.test_session import _open
 
 
 def test_only_the_first_answer_to_an_open_question_is_delivered():

@@ -24,7 +24,7 @@ from nfvportal.plugins import AppManifest, EventType
 from nfvportal.plugins.registry import registry
 from tests.support.automation import agent_reports, deliver, shipped_rule_enable
 from tests.support.chains import classifier_columns, deployed, fabric_make, runnable, server_columns
-from tests.unit.wan.test_alarms import _say
+from tests.unit.wan.link_reports import _say
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 FLOW = {"proto": 6, "src": "10.1.1.10", "src_port": 4000, "dst": "192.0.2.9", "dst_port": 80}

@@ -13,7 +13,7 @@ import pytest
 from nfvportal.plane.jit import linker
 from nfvportal.plane.jit.host_cpu import host_cpu
 from nfvportal.plane.jit.machine_code import load_function
-from tests.unit.architecture.test_agent_memory import printed
+from tests.unit.architecture.fresh_python import printed
 
 pytestmark = pytest.mark.skipif(platform.machine() != "x86_64", reason="LLVM links on other machines")
 

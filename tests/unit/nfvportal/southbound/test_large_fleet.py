@@ -4,23 +4,26 @@
 import asyncio
 import json
 
+import pytest
+
 from nfvportal.agent.connection import Connection
 from nfvportal.agent.spool import Spool
 from nfvportal.inventory import consumers
 from nfvportal.inventory.leases import lease_request
 from nfvportal.inventory.models import QueuedSummary
 from tests.support.web import eventually, in_database
-from tests.unit.nfvportal.southbound.test_agent_portal import (
+from tests.unit.nfvportal.southbound.served_agent import (
     _applied,
     _device,
     _status,
     _table,
     _want,
-    pytestmark,
     running_agent,
     server,
     token,
 )
+
+pytestmark = pytest.mark.django_db(transaction=True)
 
 
 async def test_summaries_on_disk_arrive_once_and_in_order(server, token, tmp_path):

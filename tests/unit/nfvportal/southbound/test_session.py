@@ -31,24 +31,12 @@ from nfvportal.southbound.session import (
     StoreApplied,
     StoreEvent,
 )
+from tests.unit.nfvportal.southbound.open_session import GW_A, HELLO, _open
 
-GW_A = Identity("gw-a", frozenset({"wan.gateway"}))
-HELLO = {
-    "type": "hello", "protocol": 1, "device": "gw-a", "version": "0.1.0", "roles": ["wan.gateway"],
-    "capabilities": {"mptcp": True}, "boot_id": "b1",
-}  # fmt: skip
 EVENT = {
     "type": "event", "id": 17, "boot_id": "b1", "role": "wan.gateway", "event": "wan.link_failed", "at_s": 1.0,
     "data": {},
 }  # fmt: skip
-
-
-def _open(now_s: float = 0.0) -> Session:
-    session = Session(GW_A, now_s)
-    assert session.start() == ()
-    session.received(json.dumps(HELLO), now_s)
-    assert session.state == SessionState.OPEN
-    return session
 
 
 def _code(actions: tuple[Any, ...]) -> str:

@@ -22,7 +22,7 @@ from nfvportal.jobs.models import Job
 from nfvportal.jobs.runner import run_job
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.web import eventually, in_database, web_serve
-from tests.unit.nfvportal.southbound.test_agent_updates import joined_agent, other_version
+from tests.unit.nfvportal.southbound.enrolled_agent import joined_agent, other_version
 
 pytestmark = pytest.mark.skipif(not shutil.which("ssh-keygen"), reason="needs openssh-client")
 

@@ -1,31 +1,16 @@
 """Progress of the database preparation reaches the terminal while it runs, and nothing cuts it short."""
 
 import io
-import json
 import os
-import re
-import shutil
-import signal
-import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from pathlib import Path
 
-import psycopg2
 import pytest
 from django.core.management.base import CommandError
-from django.db import connection
 
-from nfvportal.accounts.sealing import unseal
-from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.supervise.children import ProcessSpec
 from nfvportal.supervise.management.commands.install import Command
 from nfvportal.supervise.supervisor import Supervisor
-from nfvportal.supervise.tether import tether
-from tests import CHECKOUT
-from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.upgrades.installation import Installation, database_url, query
 
 # Ends only after its progress line was seen: the test creates the file when it sees the line.
 TASK = """
@@ -68,62 +53,3 @@ def test_install_shows_progress_and_the_cause_of_a_failure(tmp_path: Path) -> No
     assert terminal.getvalue() == "migration 1/1\n"
     with pytest.raises(CommandError, match="ZeroDivisionError"):
         command._run_with_progress(sys.executable, "-c", "1 / 0")
-
-
-@pytest.fixture
-def old(tmp_path, django_db_blocker):
-    """The data of release a82d4e8, not yet migrated."""
-    installation = Installation(tmp_path)
-    installation.unpack("a82d4e8")
-    installation.load()
-    shutil.rmtree(installation.paths.postgres_data)  # the test server holds the database
-    with django_db_blocker.unblock():
-        yield installation
-    installation.drop()
-
-
-@pytest.mark.scenario
-def test_up_shows_a_long_migration_and_computes_nothing_meanwhile(old):
-    environment = {
-        name: value for name, value in old.environment.items() if name not in ("VALKEY_URL", "NFV_RUN_DIR")
-    }
-    output = old.folder / "up.out"
-    gateway_id = query(old.database, "SELECT id FROM inventory_device WHERE name = 'gw-a'")[0][0]
-
-    def reconcile():
-        with closing(connection):
-            return device_reconcile(gateway_id)
-
-    def shown(pattern):
-        assert up.poll() is None, output.read_text()
-        return re.search(pattern, output.read_text())
-
-    waiting = "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
-    with (
-        old.opened(),
-        ThreadPoolExecutor() as pool,
-        closing(psycopg2.connect(database_url(old.database))) as backup,
-    ):
-        backup.cursor().execute("LOCK TABLE wan_failoverevent IN ACCESS SHARE MODE")  # as pg_dump does
-        with output.open("wb") as file:
-            up = subprocess.Popen(
-                [sys.executable, "manage.py", "up", "--port", "0"], cwd=CHECKOUT, env=environment,
-                stdout=file, stderr=file, preexec_fn=tether(signal.SIGTERM),
-            )  # fmt: skip
-        try:
-            blocked = rf"wan\.0004\w+: running for \d+ s, waiting for a lock .* {backup.get_backend_pid()}"
-            wait_until(lambda: shown(blocked), "the blocked migration in the terminal")
-            specs = query(old.database, "SELECT spec FROM inventory_desiredstate WHERE role = 'wan.gateway'")
-            assert [json.loads(unseal(spec))["side"] for (spec,) in specs] in (["a", "b"], ["b", "a"])
-            computation = pool.submit(reconcile)
-            wait_until(lambda: computation.done() or query(old.database, waiting), "the computation waits")
-            assert not computation.done()
-            backup.rollback()
-            computation.result(PATIENCE_S)
-            wait_until(lambda: shown("Ready in"), "the portal serves")
-        finally:
-            up.terminate()
-            up.wait(PATIENCE_S)
-    numbers = re.findall(r"^  migration (\d+)/(\d+) \S+$", output.read_text(), re.MULTILINE)
-    assert numbers == [(str(number), str(len(numbers))) for number in range(1, len(numbers) + 1)]
-    assert len(numbers) > 30

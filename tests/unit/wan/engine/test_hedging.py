@@ -12,8 +12,7 @@ from apps.wan.engine.hedging import AGAIN_S, BURST_S, RATE_SHARE, STALE_S, Hedge
 from apps.wan.engine.packet_repair import PIECE_BYTES, as_on_wire, stamps_of
 from apps.wan.engine.silence_habit import LEARNED_COUNT, SilenceHabit
 from apps.wan.engine.unacknowledged import LAYOUTS
-from tests.unit.wan.engine.test_packet_repair import left_to_the_card, with_stamps
-from tests.unit.wan.engine.test_unacknowledged import data_ack, segment, with_options
+from tests.unit.wan.engine.segments import data_ack, left_to_the_card, segment, with_options, with_stamps
 
 FAST = Hedge("fiber", 10**15, 1.0)
 SIZE = 100

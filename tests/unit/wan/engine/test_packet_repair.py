@@ -1,41 +1,12 @@
 """Packets that were left to the network card or have grown old, against a twin that adds word by word."""
 
-import struct
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from apps.wan.engine.packet_repair import PIECE_BYTES, as_on_wire, stamped, stamps_of
 from apps.wan.engine.unacknowledged import LAYOUTS, data_of
-from tests.unit.wan.engine.test_unacknowledged import segment
-
-TCP_BYTES = 32
-
-
-def summed(data: bytes) -> int:
-    total = 0
-    for (word,) in struct.iter_unpack("!H", data + bytes(len(data) % 2)):
-        total += word
-        total = (total & 0xFFFF) + (total >> 16)
-    return total
-
-
-def pseudo_header(packet: bytes) -> bytes:
-    at, source, target = LAYOUTS[packet[0] >> 4]
-    return packet[source] + packet[target] + struct.pack("!HH", 6, len(packet) - at)
-
-
-def with_stamps(packet: bytes, stamp: int, echoed: int) -> bytes:
-    at = LAYOUTS[packet[0] >> 4][0]
-    options = b"\1\1\x08\x0a" + struct.pack("!II", stamp % 2**32, echoed % 2**32)
-    return packet[: at + 20] + options + packet[at + TCP_BYTES :]
-
-
-def left_to_the_card(version: int, first: int, payload: bytes, stamp: int = 0) -> bytes:
-    packet = bytearray(with_stamps(segment(version, 1, 2, first), stamp, 7) + payload)
-    struct.pack_into("!H", packet, LAYOUTS[version][0] + 16, summed(pseudo_header(bytes(packet))))
-    return bytes(packet)
+from tests.unit.wan.engine.segments import TCP_BYTES, left_to_the_card, pseudo_header, segment, summed
 
 
 @given(st.sampled_from([4, 6]), st.integers(-3000, 0), st.binary(min_size=1, max_size=9), st.integers(1, 999))

@@ -8,16 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from apps.wan.engine.unacknowledged import HEAD_BYTES, Acknowledged, delivered
-
-
-def segment(version: int, source: int, target: int, number: int, size: int = 0, flags: int = 0x10) -> bytes:
-    """Return a packet between two hosts with ports of their numbers; it begins at, and acknowledges, ``number``."""
-    head = b"\x45" + bytes(8) + b"\6\0\0" if version == 4 else b"\x60" + bytes(5) + b"\6\0"
-    ends = b"".join(each.to_bytes(4 if version == 4 else 16) for each in (source, target))
-    tcp = struct.pack(
-        "!HHIIBB18x", source % 2**16, target % 2**16, number % 2**32, number % 2**32, 8 << 4, flags
-    )
-    return head + ends + tcp + bytes(size)
+from tests.unit.wan.engine.segments import data_ack, segment, with_options
 
 
 def after(heads: list[bytes]) -> Acknowledged:
@@ -40,16 +31,6 @@ def test_nobody_can_tell_of_other_connections_ends_and_what_is_cut_short() -> No
     known = after([b"", segment(4, 2, 1, 99), segment(4, 3, 1, 99, flags=0x02)])
     odd = [segment(4, 1, 3, 0, 5), segment(4, 1, 2, 0, 5, flags=0x11), *(whole[:size] for size in range(53))]
     assert {known.covers(packet) for packet in odd} == {None}
-
-
-def with_options(version: int, number: int, options: bytes, size: int = 0) -> bytes:
-    head = bytearray(segment(version, 1, 2, number)[:-12])
-    head[-8] = 15 << 4
-    return bytes(head) + options.ljust(40, b"\1") + bytes(size)
-
-
-def data_ack(up_to: int) -> bytes:
-    return with_options(4, 0, b"\1\1\x08\x0a" + bytes(8) + struct.pack("!4BQ", 30, 12, 0x20, 0x03, up_to))
 
 
 @pytest.mark.parametrize("version", [4, 6])

@@ -14,7 +14,7 @@ from apps.chains.engine.chain import NfInstance, ServiceTime
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.device.chains.agent.attachment.box import DENIED_PORT, ROUTER, UPLINK
-from tests.device.chains.agent.test_plane_in_lab import chain_of
+from tests.device.chains.agent.rack_chains import chain_of
 from tests.support.journal import journal_of
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import ip

@@ -39,7 +39,7 @@ from tests.device.chains.agent.attachment.box import (
     _socket,
     running_box,
 )
-from tests.device.chains.agent.attachment.test_inline import NAT, PUBLIC
+from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
 from tests.device.chains.agent.foreign_bed import skip_without_rewriting, with_tool
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until

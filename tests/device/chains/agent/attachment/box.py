@@ -24,7 +24,7 @@ from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.formats.device_spec import SPLIT_BY
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
-from tests.device.chains.agent.test_plane_in_lab import in_sequence
+from tests.device.chains.agent.rack_chains import in_sequence
 from tests.support.journal import journal_of
 from tests.support.rack import MACS, SERVERS, Rack, Run
 from tests.support.transfer import exchange

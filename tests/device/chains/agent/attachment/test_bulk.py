@@ -4,95 +4,43 @@ import os
 import random
 import signal
 from dataclasses import replace
-from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
 
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
-from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
-from apps.chains.engine.packets.protocols import TCP, UDP
-from nfvportal.lab.bring_up import require_tools
+from apps.chains.engine.packets.frame_builder import build_frame
 from nfvportal.linux.syscalls import CLONE_NEWNET, CLONE_NEWUSER, inside_network, unshare
 from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6, running_box
-from tests.device.chains.agent.attachment.test_inline import NAT, PUBLIC
+from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
+from tests.device.chains.agent.attachment.offloading import (
+    FIREWALL,
+    FLOWS,
+    IDS,
+    IPS,
+    MARKER,
+    MARKING,
+    MONITOR,
+    VIP_6,
+    exchange,
+    needs_bpf,
+    offload,
+)
+from tests.device.chains.agent.attachment.offloading import _prerequisites as _prerequisites
 from tests.device.chains.agent.attachment.wire import Wire
-from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
+from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.support.examples import repetitions
 from tests.support.old_kernel import refuse_new_features
-from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 pytestmark = pytest.mark.lab
-needs_bpf = pytest.mark.skipif(os.geteuid() != 0, reason="flow offload needs root")
-VIP_6, MARKER = "2001:db8:9::1", b"split-over-two-pieces"
-FIREWALL = ("firewall", "firewall", {"default": "allow", "rules": [{"action": "deny", "dst_port": 23}]})
 BALANCER = (
     "lb",
     "load_balancer",
     {"vip": VIP_6, "backends": [{"address": f"2001:db8:8::{n}"} for n in "12"]},
 )
-MONITOR, MARKING = ("monitor", "monitor", {}), ("mark", "header_enrichment", {"rules": [{"dscp": 46}]})
-IDS, IPS = (
-    (kind, kind, {"signatures": [{"name": "m", "pattern": MARKER.decode()}]}) for kind in ("ids", "ips")
-)
 IN_PARALLEL = Series((Nf(0, ONE), Parallel((Nf(1, ONE), Nf(2, ONE)), (Copy.SHARED, Copy.HEADER), ONE)))
-FLOWS = [
-    FrameParts(
-        ip_address(source).packed, ip_address(target).packed, proto, b"", 4000 + (tag or 0), 80, tag=tag
-    )
-    for proto in (TCP, UDP)
-    for source, target in ((CLIENT, SERVER), (CLIENT_6, VIP_6))
-    for tag in (None, 7)
-]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _prerequisites():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
-
-
-def exchange(wire, rng, flow, *, sizes=(0, 1, 1401, 2800, 9001, 65_000), mss=0, may_end=True):
-    """Send a random frame of a flow and a reply to it. A FIN takes the flow out of the kernel."""
-    mss = mss or rng.choice((536, 1399, 1400))
-    parts = replace(
-        flow,
-        payload=rng.randbytes(rng.choice(sizes) if flow.proto == TCP else rng.randrange(mss)),
-        seq=2**32 - rng.randrange(1, 100_000),
-        ip_id=2**16 - rng.randrange(1, 100),
-        tcp_flags=rng.choice((0x10, 0x18, 0x18 | may_end)),
-        tos=rng.randrange(256),
-        has_udp_checksum=len(flow.src) == 16 or rng.random() < 0.8,
-    )
-    wire.send(parts, mss=mss)
-    wire.send(replace(parts, payload=b"must not overtake"))
-    if wire.expected[0]:
-        reply = wire.reply_to(parts)
-        wire.check()
-        wire.send(reply, mss=mss, side=1)
-    wire.check()
-
-
-def offload(box, wire, flows):
-    """Keep flows busy until the kernel forwards both directions of each."""
-    rng = random.Random(1)
-
-    def is_offloaded():
-        for flow in flows * 10:
-            exchange(wire, rng, flow, sizes=(0, 100, 3000), may_end=False)
-            for _ in range(4):
-                wire.send(flow)
-            reply = wire.reply_to(flow)
-            wire.check()
-            for _ in range(8):
-                wire.send(reply, side=1)
-            wire.check()
-        return box.samples()["offloaded_flows"] == [len(flows)] * 2
-
-    wait_until(is_offloaded, "all flows are in the kernel", every_s=0.03)
 
 
 @pytest.mark.parametrize(

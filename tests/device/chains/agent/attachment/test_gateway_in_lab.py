@@ -10,7 +10,7 @@ import pytest
 
 from apps.chains.engine.plane.compile import CLASSIFIER
 from tests.device.chains.agent.attachment.box import DENIED_PORT, OPEN_PORT, ROLE, specs_of
-from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
+from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.device.wan.agent.branch import running_branch
 from tests.support.rack import MACS, loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until

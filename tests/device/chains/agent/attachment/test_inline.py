@@ -10,7 +10,7 @@ import pytest
 
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import inside_network, offloads_of
+from nfvportal.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,
@@ -25,22 +25,20 @@ from tests.device.chains.agent.attachment.box import (
     running_box,
     specs_of,
 )
-from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
+from tests.device.chains.agent.attachment.inline_chain import (
+    FIREWALL,
+    NAT,
+    PUBLIC,
+    machine,
+    nft,
+)
+from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.support.rack import loops_ensure
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 
 pytestmark = pytest.mark.lab
-PUBLIC = "192.0.2.99"
-RULES = [
-    {"action": "deny", "proto": "udp", "dst_port": DENIED_PORT},
-    {"action": "allow", "src": f"{CLIENT}/32"},
-    {"action": "allow", "src": f"{CLIENT_6}/128"},
-]
-Function = tuple[str, str, dict[str, object]]
-FIREWALL: Function = ("firewall", "firewall", {"default": "deny", "rules": RULES})
-NAT: Function = ("nat", "nat", {"inside": "10.1.0.0/24", "public": PUBLIC})
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -48,25 +46,6 @@ def _prerequisites() -> None:
     if reason := require_tools():
         pytest.skip(reason)
     loops_ensure()
-
-
-def nft(command: str) -> str:
-    return run_command(["nft", command])
-
-
-def machine() -> object:
-    """Return everything that the role may change."""
-    links = {
-        row["ifname"]: ("PROMISC" in row["flags"], offloads_of(row["ifname"])) for row in ip_json("link")
-    }
-    filters = run_command(["tc", "filter", "show", "dev", "lan0", "ingress"])
-    return (
-        links,
-        nft("list ruleset"),
-        filters,
-        [(row["dst"], row["dev"]) for row in ip_json("route")],
-        ip("neighbour show proxy"),
-    )
 
 
 def chain_install(box: Box) -> dict[str, Any]:

@@ -4,7 +4,6 @@ import os
 import signal
 from collections import defaultdict
 from dataclasses import replace
-from functools import cache
 from itertools import pairwise
 
 import pytest
@@ -12,10 +11,17 @@ import pytest
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
 from tests.device.chains.agent.attachment.box import running_box
-from tests.device.chains.agent.attachment.test_bulk import FIREWALL, FLOWS, _prerequisites, needs_bpf, offload  # noqa: F401
-from tests.device.chains.agent.attachment.test_inline import NAT
-from tests.device.chains.agent.attachment.wire import Wire, offloaded_frame
-from tests.device.chains.agent.test_plane_in_lab import chain_of
+from tests.device.chains.agent.attachment.inline_chain import NAT
+from tests.device.chains.agent.attachment.offloading import (
+    FIREWALL,
+    FLOWS,
+    _prerequisites,  # noqa: F401
+    keep_busy,
+    needs_bpf,
+    offload,
+)
+from tests.device.chains.agent.attachment.wire import Wire
+from tests.device.chains.agent.rack_chains import chain_of
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
@@ -44,20 +50,6 @@ def test_a_flow_that_never_pauses_moves_without_reordering(tmp_path):
         jumps = {port: [two for two in pairwise(one) if two[1] != two[0] + 1] for port, one in found.items()}
         assert not any(jumps.values()), {port: pairs[:5] for port, pairs in jumps.items() if pairs}
         wait_until(lambda: sum(box.samples()["offloaded"]) > 10_000, "many have skipped the chain")
-
-
-@cache
-def _busy_frames(count):
-    return [
-        offloaded_frame(replace(FLOWS[0], src_port=port, payload=bytes(512)), 8)
-        for port in range(1, count + 1)
-    ]
-
-
-def keep_busy(wire, count):
-    """Send 64 segments of each of some flows."""
-    for frame in _busy_frames(count):
-        wire.send_unchecked(*frame)
 
 
 @pytest.mark.parametrize(("flows_max", "offloaded"), [(65_536, 4000), (4096, 3154)])

@@ -8,9 +8,13 @@ import pytest
 
 from nfvportal.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import SERVER, running_box
-from tests.device.chains.agent.attachment.test_bulk import FIREWALL, FLOWS, _prerequisites  # noqa: F401  # a fixture
+from tests.device.chains.agent.attachment.offloading import (
+    FIREWALL,  # a fixture
+    FLOWS,  # a fixture
+    _prerequisites,  # noqa: F401  # a fixture
+)
 from tests.device.chains.agent.attachment.wire import Wire
-from tests.device.chains.agent.test_plane_in_lab import chain_of
+from tests.device.chains.agent.rack_chains import chain_of
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 

@@ -6,8 +6,8 @@ from apps.chains.agent.classifier.attachment.public_addresses import public_addr
 from apps.chains.agent.classifier.attachment.spec import Attachment
 from nfvportal.lab.bring_up import require_tools
 from tests.device.chains.agent.attachment.box import CLIENT_6, DENIED_PORT, SERVER, SERVER_6, running_box
-from tests.device.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC
-from tests.device.chains.agent.test_plane_in_lab import chain_of
+from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC
+from tests.device.chains.agent.rack_chains import chain_of
 from tests.support.rack import loops_ensure
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 

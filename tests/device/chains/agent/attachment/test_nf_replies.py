@@ -30,11 +30,11 @@ from tests.device.chains.agent.attachment.box import (
     _socket,
     running_box,
 )
-from tests.device.chains.agent.attachment.test_bulk import FLOWS, MONITOR
-from tests.device.chains.agent.attachment.test_inline import NAT
-from tests.device.chains.agent.attachment.test_stacking import SITE, SLICE, Stack
+from tests.device.chains.agent.attachment.inline_chain import NAT
+from tests.device.chains.agent.attachment.offloading import FLOWS, MONITOR
+from tests.device.chains.agent.attachment.stacked_chains import SITE, SLICE, Stack
 from tests.device.chains.agent.attachment.wire import Wire
-from tests.device.chains.agent.test_plane_in_lab import chain_of
+from tests.device.chains.agent.rack_chains import chain_of
 from tests.support.nf_packages import Environment
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until

@@ -20,9 +20,9 @@ from tests.device.chains.agent.attachment.box import (
     Box,
     running_box,
 )
-from tests.device.chains.agent.attachment.test_inline import FIREWALL, NAT, PUBLIC, machine
+from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC, machine
+from tests.device.chains.agent.rack_chains import chain_of
 from tests.device.chains.agent.switch_bed import on_one_processor
-from tests.device.chains.agent.test_plane_in_lab import chain_of
 from tests.support.old_kernel import UDP_SEGMENT, refuse_new_features
 from tests.support.rack import loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -8,12 +8,17 @@ import pytest
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.programs.rule_text import release_rules
 from tests.device.chains.agent.attachment.box import running_box
-from tests.device.chains.agent.attachment.test_bulk import FLOWS, MONITOR, _prerequisites, needs_bpf  # noqa: F401
-from tests.device.chains.agent.attachment.test_inline import NAT
+from tests.device.chains.agent.attachment.inline_chain import NAT
+from tests.device.chains.agent.attachment.offloading import (
+    FLOWS,
+    MONITOR,
+    _prerequisites,  # noqa: F401
+    needs_bpf,
+)
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
-from tests.device.chains.agent.programs.test_in_chain import program_chain
-from tests.device.chains.agent.test_plane_in_lab import ONE, chain_of
+from tests.device.chains.agent.programs.program_chain import program_chain
+from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.support.examples import examples
 from tests.support.waiting import wait_until
 from tests.unit.chains.agent.programs.traffic import ACK, SYN, tls_flights

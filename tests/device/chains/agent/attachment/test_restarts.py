@@ -7,9 +7,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from apps.chains.engine.catalogue import CATALOGUE
-from apps.chains.engine.chain import Chain, NfInstance, ServiceTime
-from apps.chains.engine.nfs.directions import with_directions
+from apps.chains.engine.chain import Chain
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from nfvportal.linux.syscalls import inside_network
@@ -22,28 +20,12 @@ from tests.device.chains.agent.attachment.box import (
     UPLINK,
     running_box,
 )
-from tests.device.chains.agent.streams.bed import chain_with
+from tests.device.chains.agent.attachment.restarting import RULES, guarded_chain, nf, restart
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.slow
-RULES = [{"action": "deny", "dst_port": DENIED_PORT}, {"src": "10.1.0.0/24"}]
-
-
-def nf(type_, **params):
-    return NfInstance(
-        type_, type_, with_directions(type_, params, CATALOGUE[type_].profile), ServiceTime(10), params
-    )
-
-
-def guarded_chain():
-    nat = nf("nat", inside="10.1.0.0/24", public="192.0.2.9")
-    return Chain(
-        "edge",
-        (nf("firewall", rules=RULES), *chain_with("suricata_ips", is_mptcp_aware=False).nfs, nat),
-        1000,
-    )
 
 
 def connect(box, stack):
@@ -54,15 +36,6 @@ def connect(box, stack):
             socket.create_connection((SERVER, listener.getsockname()[1]), PATIENCE_S)
         )
     return client, stack.enter_context(listener.accept()[0])
-
-
-def restart(box, number):
-    """Return once both roles work again, with the process of each NF."""
-    box.stop(number, keeps_forwarders=True)
-    known = len(box.events("chains.server.state"))
-    box.start()
-    states = wait_until(lambda: box.events("chains.server.state")[known:], "the server is back")
-    return {name: one["pid"] for name, one in states[0]["nfs"].items()}
 
 
 @needs_suricata

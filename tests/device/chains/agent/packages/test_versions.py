@@ -16,7 +16,7 @@ from apps.chains.formats.device_spec import NfSpec
 from apps.chains.formats.plan_json import profile_to_json
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk.nf import Profile
-from tests.unit.chains.agent.packages.test_host import GOOD, Bench
+from tests.unit.chains.agent.packages.package_bench import GOOD, Bench
 
 pytestmark = pytest.mark.slow
 CODE = """

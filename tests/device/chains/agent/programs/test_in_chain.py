@@ -8,24 +8,15 @@ import pytest
 from apps.chains.agent.hosts.programs.installed import device_manifests
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
-from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.linux.realtime import PRECEDENCE
 from tests.device.chains.agent.attachment.box import SERVER, running_box, specs_of
 from tests.device.chains.agent.foreign_bed import OPEN, with_tool
+from tests.device.chains.agent.programs.program_chain import program_chain
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
-from tests.unit.chains.agent.programs.test_programs import install
+from tests.unit.chains.agent.programs.installing import install
 
 pytestmark = pytest.mark.lab
-
-
-def program_chain(**params_by_type: dict[str, object]) -> Chain:
-    """Return a chain of shipped programs."""
-    types = [shipped_manifests()[slug].nf_type for slug in params_by_type]
-    nfs = (
-        NfInstance(one.slug, one.slug, one.profile, one.service, params_by_type[one.slug]) for one in types
-    )
-    return Chain("tested", tuple(nfs), rate_pps=1000)
 
 
 def blocking(port: object) -> Chain:

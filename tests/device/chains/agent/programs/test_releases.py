@@ -5,10 +5,10 @@ import signal
 
 import pytest
 
-from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, STAND_IN
 from apps.chains.engine.programs.library import read_manifest
 from nfvportal.lib.errors import InvalidInputError
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
+from tests.device.chains.agent.programs.program_chain import passes_probe
 from tests.support.waiting import wait_until
 from tests.unit.chains.agent.programs.traffic import ACK, Connection, datagram, tls_flights
 
@@ -20,12 +20,6 @@ alert udp any any -> any any (msg:"video"; content:"VIDEO"; bypass; sid:3;)
 alert udp any any -> any any (content:"BACKUP"; bypass; noalert; sid:4;)
 drop udp any any -> any any (msg:"word"; content:"SECRET"; sid:5;)
 """
-
-
-def passes_probe(bed, frame):
-    bed.host.put(bed.nf.program, PROBE | STAND_IN | HEADER_ONLY, 0, frame)
-    bed.count += 1
-    return bed.finish()[-1] is not None
 
 
 def wait_released(bed, frame):

@@ -12,7 +12,7 @@ from apps.chains.agent.hosts.programs.event_log import EventLog
 from apps.chains.agent.hosts.programs.live import is_running
 from apps.chains.engine.programs.library import shipped_manifests
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
-from tests.device.chains.agent.programs.test_suricata import rule
+from tests.device.chains.agent.programs.program_chain import rule
 from tests.unit.chains.agent.programs.traffic import Connection, datagram
 
 pytestmark = pytest.mark.slow

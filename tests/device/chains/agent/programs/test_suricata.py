@@ -19,16 +19,12 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.confinement.private import keep_private
 from nfvportal.sdk.nf import Needs
-from tests.device.chains.agent.foreign_bed import Bed, with_tool
+from tests.device.chains.agent.foreign_bed import FRAMES, Bed, with_tool
+from tests.device.chains.agent.programs.program_chain import rule
 from tests.support.confined import assert_confined
 from tests.unit.chains.agent.programs.traffic import Connection, datagram
-from tests.unit.chains.agent.test_foreign import FRAMES
 
 pytestmark = pytest.mark.slow
-
-
-def rule(word: str, sid: int = 1, options: str = "", proto: str = "ip") -> str:
-    return f'drop {proto} any any -> any any (msg:"found {word}"; content:"{word}"; {options} sid:{sid};)\n'
 
 
 @with_tool("suricata")

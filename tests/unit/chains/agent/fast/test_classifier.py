@@ -22,10 +22,10 @@ from apps.chains.formats.device_spec import SPLIT_BY, parse_server_spec
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, ONE, TWO, Fabric, mac_of
+from tests.unit.chains.agent.fast.classifier_row import ROW
 from tests.unit.chains.engine.nf_cases import MIX, matches, tunnel_frames
 from tests.unit.chains.engine.nfs.making import packet
 
-ROW = Series(tuple(Nf(index, ONE) for index in range(4)))
 WIDE = Series((Parallel((Nf(0, ONE), Nf(1, TWO)), (Copy.SHARED, Copy.FULL), ONE), Nf(2, ONE), Nf(3, ONE)))
 HEADERS = Series(
     (Parallel((Nf(0, ONE), Nf(1, TWO)), (Copy.HEADER, Copy.SHARED), ONE), Nf(2, ONE), Nf(3, ONE))

@@ -1,7 +1,6 @@
 """Network functions in slots do what their twins do, compiled or not: every byte, every drop, every state."""
 
 import random
-import socket
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address
@@ -18,25 +17,9 @@ from apps.chains.engine.packets.traffic_mix import TrafficSource
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.plane.rule_table import FEW_RULES
 from tests.support.examples import examples
-from tests.support.slots import SlotBench
+from tests.unit.chains.agent.fast.hosted_nfs import HereBench, hosted_as_twin
 from tests.unit.chains.engine.nf_cases import MIX, PARAMS, matches, timed_frames, tunnel_frames
 from tests.unit.chains.engine.nfs.making import answer_to, error_about
-
-
-class HereBench(SlotBench):
-    """Its work is done in this process, when it is told to."""
-
-    def __init__(self, spec: NfSpec) -> None:
-        super().__init__(spec, has_process=False)
-
-    def work(self) -> None:
-        """Handle all packets that wait."""
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        ours.shutdown(socket.SHUT_WR)  # ends the loop, but still takes its figures and alerts
-        with ours, theirs:
-            self.host.bell = theirs
-            self.host.serve(theirs)
-        self.take_out()
 
 
 @pytest.mark.parametrize("type", MAKERS)
@@ -110,20 +93,6 @@ def assert_as_twin(
     """Lead frames through a hosted function and through a twin alone; return the twins of both."""
     twin = make_nf(type, params)
     return hosted_as_twin(type, params, frames, twin).nf.function.nf, twin
-
-
-def hosted_as_twin(type, params, frames, twin=None):
-    """Likewise, but return the bench."""
-    bench, twin = HereBench(NfSpec(type, type, params, 1, {1: 0})), twin or make_nf(type, params)
-    frames, expected = list(frames), []
-    for at_us, frame in frames:
-        packet = parse(frame)
-        expected.append(bytes(packet.data) if twin.process(packet, at_us) else None)
-    bench.submit(frames)
-    assert bench.finish() == expected
-    assert bench.nf.function is not None
-    assert bench.nf.function.nf.state() == twin.state()
-    return bench
 
 
 def conversation(seed: int) -> Iterator[tuple[int, bytes]]:

@@ -11,12 +11,10 @@ from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.plane.merging import Fate, Merger
 from apps.chains.engine.plane.operators import OperatorKind
 from apps.chains.engine.plane.shim import Malformed, Shim, ShimFlag, shim_decode, shim_encode
-from tests.support.server_bench import CHAIN, FRAMES, ONE, THREE, TWO, ServerBench, mac_of
+from tests.support.server_bench import CHAIN, FRAMES, ONE, TWO, ServerBench, mac_of
 from tests.support.waiting import wait_until
+from tests.unit.chains.agent.fast.server_rows import BRANCHES
 
-BRANCHES = Parallel(
-    (Nf(0, TWO), Nf(1, THREE), Series((Nf(2, TWO), Nf(3, ONE)))), (Copy.SHARED, Copy.HEADER, Copy.FULL), ONE
-)
 # Branch -> the functions that its packets went through.
 FUNCTIONS = ((0,), (1,), (2, 3))
 Row = tuple[int, int, bytes | None]  # id, branch, packet

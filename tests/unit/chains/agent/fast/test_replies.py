@@ -12,8 +12,7 @@ from apps.chains.engine.plane.operators import OperatorKind
 from apps.chains.engine.plane.shim import Shim, ShimFlag, reply_encode, shim_decode, shim_encode
 from nfvportal.plane.shared_memory import SharedMemory
 from tests.support.server_bench import ONE, ServerBench, mac_of
-from tests.unit.chains.agent.fast.test_merges import BRANCHES
-from tests.unit.chains.agent.fast.test_server import ROW, entry_of
+from tests.unit.chains.agent.fast.server_rows import BRANCHES, ROW, entry_of
 
 PARTS = FrameParts(bytes((10, 0, 0, 1)), bytes((10, 0, 0, 2)), 17, b"hello", 1000, 53)
 

@@ -19,6 +19,7 @@ from apps.chains.engine.plane.operators import OperatorKind
 from apps.chains.engine.plane.shim import Malformed, Shim, ShimFlag, shim_decode, shim_encode
 from tests.support.server_bench import CHAIN, FRAMES, ONE, TWO, ServerBench, mac_of
 from tests.support.waiting import wait_until
+from tests.unit.chains.agent.fast.server_rows import ROW, entry_of
 
 MAC, CLASSIFIER_MAC = mac_of(ONE), mac_of(CLASSIFIER)
 
@@ -44,13 +45,6 @@ def arriving(first: int, flags: Sequence[int] = (0,)) -> list[bytes]:
     ]
 
 
-def entry_of(bench: ServerBench) -> int:
-    """Return the operator that frames from the other server name."""
-    table = bench.run.spec.table
-    return table.by_id[table.first].next[0].operator
-
-
-ROW = Series((Nf(1, TWO), Nf(0, ONE), Nf(2, ONE), Nf(3, ONE)))
 BLOCK = Parallel((Nf(0, ONE), Series((Nf(2, ONE), Nf(3, ONE)))), (Copy.SHARED, Copy.FULL), ONE)
 HYBRID = Series((Nf(1, TWO), BLOCK))
 

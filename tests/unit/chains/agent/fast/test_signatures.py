@@ -11,9 +11,9 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.formats.device_spec import NfSpec
+from tests.device.chains.agent.foreign_bed import FRAMES
 from tests.support.examples import examples
 from tests.support.slots import SlotBench
-from tests.unit.chains.agent.test_foreign import FRAMES
 
 
 def test_the_index_finds_exactly_the_texts_with_a_pattern():

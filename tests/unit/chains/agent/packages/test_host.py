@@ -10,39 +10,13 @@ from apps.chains.agent.fast.slots import Queue
 from apps.chains.agent.hosts.packages.views import VIEWS_MAX
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.capture_file import read_pcap
-from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.formats.device_spec import NfSpec
 from tests import CHECKOUT
-from tests.device.chains.agent.programs.test_releases import passes_probe
+from tests.device.chains.agent.programs.program_chain import passes_probe
 from tests.support.nf_packages import BROKEN, FAULTY, write_distribution
-from tests.support.slots import SlotBench
 from tests.support.subflows import Peers, Subflow
-from tests.support.waiting import wait_until
+from tests.unit.chains.agent.packages.package_bench import BAD, GOOD, PATIENT_S, Bench, frame
 from tests.unit.chains.agent.programs.traffic import Connection
-
-PATIENT_S = 1000
-
-
-class Bench(SlotBench):
-    def __init__(self, spec):
-        super().__init__(spec)
-        self.host.still_s = PATIENT_S
-
-    def run(self, *frames):
-        self.submit((0, one) for one in frames)
-        done = self.finish()[-len(frames) :]
-        for _ in range(3):  # messages that were sent after the wake-up
-            self.work()
-        return done
-
-    def until(self, condition):
-        return wait_until(lambda: self.work() or condition(), "the NF gets there")
-
-    def reasons(self):
-        return [one["reason"] for one in self.until(lambda: self.told("nf_failed"))]
-
-    def counters(self):
-        return self.nf.status()["own_counters"]
 
 
 @pytest.fixture
@@ -61,13 +35,6 @@ def start(tmp_path, monkeypatch):
         bench.host.close()
 
 
-def frame(port=80, tos=0, src_port=1000):
-    return build_frame(
-        FrameParts(bytes((10, 0, 0, 1)), bytes((10, 0, 0, 2)), 6, b"hi", src_port, port, tos=tos)
-    )
-
-
-GOOD, BAD = frame(), frame(8023)
 FAILURES = [
     ("raise", "raised KeyError: 'on\\x00purpose' (faulty_nfs.py, line"),
     ("exit", "raised SystemExit"),

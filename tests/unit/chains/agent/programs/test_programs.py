@@ -1,6 +1,5 @@
 """nDPI, the example, and manifests that an administrator installs, including programs that fail."""
 
-import json
 import os
 import shutil
 import signal
@@ -22,6 +21,7 @@ from nfvportal.linux.descriptors import readable
 from tests import CHECKOUT
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.support.waiting import wait_until
+from tests.unit.chains.agent.programs.installing import install
 from tests.unit.chains.agent.programs.traffic import Connection, datagram
 from tests.unit.nfvportal.agent.in_namespace import ip
 
@@ -46,14 +46,6 @@ while frame := ports[0].recv(4096):
     ports[1].send(frame[:22] + b"\\1" + frame[23:] if b"rewrite" in frame else frame)
 """
 GOOD = datagram(b"good")
-
-
-def install(folder: Path, name: str = "custom", **fields: object) -> Path:
-    path = folder / f"{name}.yaml"
-    path.write_text(
-        json.dumps({"type": name, "title": name, "attachment": "passive", "command": ["true"], **fields})
-    )
-    return path
 
 
 @pytest.mark.slow

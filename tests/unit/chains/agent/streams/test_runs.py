@@ -10,7 +10,7 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.streams.reassembler import Reassembler
 from apps.chains.formats.device_spec import NfSpec
 from tests.support.subflows import SYN, Peers, Subflow, streams_of
-from tests.unit.chains.agent.fast.test_functions import HereBench
+from tests.unit.chains.agent.fast.hosted_nfs import HereBench
 from tests.unit.chains.engine.checking import are_checksums_right
 
 PARAMS = {"signatures": [{"name": "marker", "pattern": "split-marker"}]}

@@ -8,7 +8,7 @@ import pytest
 from apps.chains.agent.server.health import nf_health
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.protocols import ACK, FIN, ICMP, RST, SYN, TCP, UDP
-from tests.unit.chains.agent.fast.test_functions import hosted_as_twin
+from tests.unit.chains.agent.fast.hosted_nfs import hosted_as_twin
 from tests.unit.chains.engine.checking import are_checksums_right
 from tests.unit.chains.engine.nfs.making import answer_to, ends, error_about, packet, too_big
 

@@ -1,0 +1,3 @@
+"""Fixtures of the tests of ``cluster``."""
+
+from tests.unit.cluster.seeded import cluster as cluster

@@ -1,0 +1,31 @@
+"""Tries connections on the simulated Internet."""
+
+import os
+import select
+import shutil
+import socket
+
+import pytest
+
+from tests.device.wan.agent.internet_bed import SERVER, InternetBed
+
+needs_root_and_wireguard = pytest.mark.skipif(
+    os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"
+)
+
+
+def datagram_source(client: socket.socket, server: socket.socket, address: str = SERVER) -> str:
+    """Send a datagram, and return its source on arrival; empty if it is lost."""
+    client.sendto(b"x", (address, server.getsockname()[1]))
+    return server.recvfrom(8)[1][0] if select.select([server], [], [], 0.1)[0] else ""
+
+
+def connects(bed: InternetBed, node: str, address: str, port: int, origin: str = "net") -> bool:
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with (
+        bed.open(node, socket.SOCK_STREAM, port, family) as listener,
+        bed.open(origin, socket.SOCK_STREAM, 0, family) as client,
+    ):
+        listener.listen()
+        client.settimeout(0.2)
+        return client.connect_ex((address, port)) == 0
