@@ -435,7 +435,13 @@ MANIFEST = AppManifest(
         "AGENT_SIGNING_KEYS": Setting(
             "",
             "OpenSSH public keys, separated by commas, that enrolment pins; such a device needs signed updates",
-        )
+        ),
+        "ALARM_DELAYS": Setting(
+            "",
+            "seconds after which alarms open and close, instead of their defaults: `KIND=OPENS` or "
+            "`KIND=OPENS/CLOSES`, separated by commas, such as `wan.link_down=10/120`",
+            check="nfvportal.alarms.delays:check_delays",
+        ),
     },
     benchmarks={
         "lab": Benchmark("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),

@@ -2,7 +2,13 @@
 
 from apps.wan.declarations.links import ACTIONS, EVENTS, GATEWAY_SAMPLES, KERNEL_NEEDS, QUERIES, RULES
 from apps.wan.declarations.reservations import RESERVATION_ACTIONS, RESERVATION_QUERIES
-from apps.wan.formats.settings import MAX_HISTORY_DAYS
+from apps.wan.formats.settings import (
+    MAX_HISTORY_DAYS,
+    STANDBY_AGENT_TIMEOUT_S,
+    STANDBY_HOLD_DOWN_S,
+    STANDBY_PREEMPT_S,
+    STANDBY_TIMES_S,
+)
 from nfvportal.plugins import (
     AgentRole,
     AlarmKind,
@@ -20,6 +26,13 @@ from nfvportal.plugins import (
 )
 
 PAIR_PAGE = "/wan/pairs/{pair}/"
+
+
+def _standby_time(default_s: int, meaning: str) -> Setting:
+    low_s, high_s = STANDBY_TIMES_S
+    description = f"seconds {meaning}, from {low_s} to {high_s}"
+    return Setting(str(default_s), description, check="apps.wan.formats.settings:check_standby_time")
+
 
 MANIFEST = AppManifest(
     name="wan",
@@ -433,6 +446,17 @@ MANIFEST = AppManifest(
             "7",
             f"days for which hosts, their usage and the firewall log are kept, from 1 to {MAX_HISTORY_DAYS}",
             check="apps.wan.formats.settings:check_history_days",
+        ),
+        "STANDBY_HOLD_DOWN_S": _standby_time(
+            STANDBY_HOLD_DOWN_S,
+            "after a takeover or an agent's start in which the active gateway's uplinks do not count",
+        ),
+        "STANDBY_PREEMPT_S": _standby_time(
+            STANDBY_PREEMPT_S, "for which a standby gateway must be healthier before it takes over"
+        ),
+        "STANDBY_AGENT_TIMEOUT_S": _standby_time(
+            STANDBY_AGENT_TIMEOUT_S,
+            "without an agent after which a gateway counts as less healthy than its peer",
         ),
     },
     checks=["apps.wan.checks:steps"],

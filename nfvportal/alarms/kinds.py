@@ -2,11 +2,14 @@
 
 from typing import get_args
 
+from django.conf import settings
+
+from nfvportal.alarms.delays import with_delays
 from nfvportal.plugins.manifest import AlarmSeverity
 from nfvportal.plugins.registry import registry
 
 SEVERITIES: tuple[AlarmSeverity, ...] = get_args(AlarmSeverity)
-KINDS = registry().alarms
+KINDS = with_delays(registry().alarms, settings.ALARM_DELAYS)
 
 
 def kind_names() -> list[str]:

@@ -15,6 +15,12 @@ from apps.wan.engine.addresses import parse_shared
 from apps.wan.engine.diagnosis import parse_host
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import MAX_LEARNED, MAX_LISTED, MAX_PAIR_NUMBER, PairSpec
+from apps.wan.formats.settings import (
+    STANDBY_AGENT_TIMEOUT_S,
+    STANDBY_HOLD_DOWN_S,
+    STANDBY_PREEMPT_S,
+    STANDBY_TIMES_S,
+)
 from nfvportal.inputs.records import (
     OMIT,
     Key,
@@ -75,6 +81,9 @@ class StandbySpec:
         is_first: whether the site had this one before.
         peer_key: public key of the other one; empty until that one has reported it.
         peer_address: likewise, its own address on the first interface.
+        hold_down_s: after a takeover or a start, the active gateway claims the best health for so long.
+        preempt_s: for so long a standby must be in better health.
+        agent_timeout_s: after so long without an agent, a gateway loses that part of its priority.
     """
 
     number: Annotated[int, whole(1, 255)]
@@ -82,6 +91,9 @@ class StandbySpec:
     is_first: Annotated[bool, flag_of]
     peer_key: Annotated[str, pattern(STANDBY_KEY, "a public key of X25519, or empty")]
     peer_address: Annotated[str, address(4), OMIT] = ""
+    hold_down_s: Annotated[int, whole(*STANDBY_TIMES_S), OMIT] = STANDBY_HOLD_DOWN_S
+    preempt_s: Annotated[int, whole(*STANDBY_TIMES_S), OMIT] = STANDBY_PREEMPT_S
+    agent_timeout_s: Annotated[int, whole(*STANDBY_TIMES_S), OMIT] = STANDBY_AGENT_TIMEOUT_S
 
     def to_json(self) -> dict[str, Any]:
         """Return it as JSON values."""

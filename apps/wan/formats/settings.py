@@ -8,6 +8,11 @@ from nfvportal.lib.checks import list_of
 from nfvportal.lib.errors import InvalidInputError
 
 MAX_HISTORY_DAYS: Final = 90
+# A site's two gateways: the defaults of the times that decide a takeover, and their limits.
+STANDBY_HOLD_DOWN_S: Final = 30
+STANDBY_PREEMPT_S: Final = 10
+STANDBY_AGENT_TIMEOUT_S: Final = 20
+STANDBY_TIMES_S: Final = (5, 600)
 
 
 def check_targets(text: str) -> str:
@@ -20,4 +25,12 @@ def check_history_days(text: str) -> str:
     """Return a number of days. Raises ``InvalidInputError``."""
     if text.strip() not in map(str, range(1, MAX_HISTORY_DAYS + 1)):
         raise InvalidInputError("", f"must be a whole number of days from 1 to {MAX_HISTORY_DAYS}")
+    return text.strip()
+
+
+def check_standby_time(text: str) -> str:
+    """Return a number of seconds. Raises ``InvalidInputError``."""
+    low_s, high_s = STANDBY_TIMES_S
+    if text.strip() not in map(str, range(low_s, high_s + 1)):
+        raise InvalidInputError("", f"must be a whole number of seconds from {low_s} to {high_s}")
     return text.strip()

@@ -13,6 +13,7 @@ from ipaddress import (
 )
 from typing import Any, Literal
 
+from django.conf import settings as portal_settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db.models import Count, OuterRef, Prefetch, Q, QuerySet, Subquery
 from django.template.defaultfilters import pluralize
@@ -163,6 +164,9 @@ def _standby_spec(standby: Standby, device: Device) -> StandbySpec:
         is_first,
         peer.get("public_key", ""),
         peer.get("address", ""),
+        hold_down_s=int(portal_settings.STANDBY_HOLD_DOWN_S),
+        preempt_s=int(portal_settings.STANDBY_PREEMPT_S),
+        agent_timeout_s=int(portal_settings.STANDBY_AGENT_TIMEOUT_S),
     )
 
 

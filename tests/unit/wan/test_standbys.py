@@ -1,5 +1,6 @@
 """Two gateways at one site, as the portal sees them."""
 
+import re
 from datetime import timedelta
 from importlib import import_module
 from typing import Any
@@ -9,7 +10,10 @@ from django.apps import apps as django_apps
 from django.db.models import F
 from django.utils import timezone
 
+from apps.wan.agent.standby.vrrp import _settings as keepalived_settings
+from apps.wan.agent.standby.watchdog import Watchdog
 from apps.wan.formats.gateway_spec import parse_settings
+from apps.wan.formats.settings import check_standby_time
 from apps.wan.models import LinkState, SitePair, Standby
 from apps.wan.selectors import pair_data, pair_list, site_addresses
 from apps.wan.selectors.takeover import takeover_of
@@ -176,3 +180,23 @@ def test_a_standby_whose_gateway_role_fails_is_not_ready(standby):
     machine = takeover_of(Standby.objects.get()).machines[1]
     assert (machine.status, machine.detail) == ("not ready", Alarm.objects.get(kind=NOT_READY).words)
     assert machine.detail.endswith(" wan.gateway: no lan1.")
+
+
+def test_the_takeover_times_are_settings(standby, settings, tmp_path):
+    def applied():
+        spec = parse_settings(spec_of("gw-a")).standby
+        text = keepalived_settings(spec, "10.1.1.2", Watchdog(tmp_path).tracking(spec.agent_timeout_s))
+        return spec.hold_down_s, re.findall(r"(?:interval|fall|preempt_delay) \d+", text)
+
+    assert applied() == (30, ["interval 2", "fall 10", "preempt_delay 10"])
+    assert not [key for key in spec_of("gw-a")["twin"] if key.endswith("_s")], "an upgrade changes no spec"
+    settings.STANDBY_HOLD_DOWN_S = "8"
+    settings.STANDBY_PREEMPT_S = "6"
+    settings.STANDBY_AGENT_TIMEOUT_S = "7"
+    assert applied() == (8, ["interval 2", "fall 4", "preempt_delay 6"])
+
+
+@pytest.mark.parametrize("text", ["4", "601", "7.5", "1 min", ""])
+def test_a_takeover_time_has_limits(text):
+    with pytest.raises(InvalidInputError, match="from 5 to 600"):
+        check_standby_time(text)

@@ -18,8 +18,6 @@ NO_CARRIER, NO_RESPONSE, UNCHECKED, WORKING = "no_carrier", "no_response", "unch
 UPLINK_SCORES: Final = {NO_CARRIER: 0, NO_RESPONSE: 25, UNCHECKED: 45, WORKING: 50}
 AGENT_SCORE: Final = 20
 SILENCE_S: Final = 4.0
-# After a takeover or a start, the active gateway claims the best score for so long.
-HOLD_DOWN_S: Final = 30.0
 MAX_TARGETS: Final = 8
 
 
@@ -70,10 +68,10 @@ class UplinkHealth:
             return WORKING
         return NO_RESPONSE if any(each.targets for each in uplinks.values()) else UNCHECKED
 
-    def score(self, health: str, now_s: float, *, is_active: bool) -> int:
+    def score(self, health: str, now_s: float, *, is_active: bool, hold_down_s: float) -> int:
         """Return what the uplinks add to the priority."""
         self._active_s = min(self._active_s, now_s) if is_active else math.inf
-        return UPLINK_SCORES[WORKING if 0 <= now_s - self._active_s < HOLD_DOWN_S else health]
+        return UPLINK_SCORES[WORKING if 0 <= now_s - self._active_s < hold_down_s else health]
 
     def close(self) -> None:
         """Close the sockets."""

@@ -30,9 +30,10 @@ class StandbyPart(Part):
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
         self.watchdog = Watchdog(context.state_dir)
-        self.vrrp = Vrrp(context.state_dir, self.watchdog.tracking)
+        self.vrrp = Vrrp(context.state_dir)
         self.sync_state = self._health = ""
         self._uplinks: Mapping[str, Uplink] = {}
+        self._hold_down_s = 0
         self._checks: asyncio.Task[None] | None = None
 
     async def reconcile(self) -> None:
@@ -42,6 +43,8 @@ class StandbyPart(Part):
         try:
             if state.settings.standby:
                 self._uplinks = uplinks_of(self.users())
+                self._hold_down_s = state.settings.standby.hold_down_s
+                self.vrrp.tracking = self.watchdog.tracking(state.settings.standby.agent_timeout_s)
                 with contextlib.suppress(OSError):  # the election must go on; the checks log it
                     self.watchdog.prepare(state.settings, self.users())
                 self._checks = self._checks or asyncio.create_task(self._keep_checking(), name="wan-health")
@@ -65,9 +68,10 @@ class StandbyPart(Part):
                     health = uplinks.check(
                         self._uplinks, now_s := time.monotonic(), has_working_link=has_link
                     )
-                    self.watchdog.feed(
-                        uplinks.score(health, now_s, is_active=state.is_active), is_active=state.is_active
+                    score = uplinks.score(
+                        health, now_s, is_active=state.is_active, hold_down_s=self._hold_down_s
                     )
+                    self.watchdog.feed(score, is_active=state.is_active)
                 except OSError as error:
                     logger.warning("could not check the uplinks: %s", error)
                     continue

@@ -31,8 +31,6 @@ from nfvportal.linux.uplinks import held_addresses
 COMMAND: Final = "keepalived --vrrp --use-file={}.conf --pid={}.pid --vrrp_pid={}-vrrp.pid"
 # With all scores it stays below 100, the lowest of older agents, which therefore never lose to a newer one.
 BASE_PRIORITY: Final = 10
-# For so long a standby must be in better health.
-PREEMPT_AFTER_S: Final = 10
 # The other one takes over after 3.6 times as long.
 ADVERTISE_S: Final = 0.2
 # Else the kernel would remove an interface's own address together with the site's.
@@ -69,18 +67,16 @@ global_defs {{
 class Vrrp:
     """This gateway's part. Its calls wait for commands.
 
-    Args:
-        tracking: keepalived's settings of a ``Watchdog``.
-
     Attributes:
+        tracking: keepalived's settings of a ``Watchdog``.
         address: its own IPv4 address on the first interface; empty if it has none.
         is_active: whether this gateway shall do the site's work; always where it is the only one.
         public_key: for the other one; empty until this one is ready for it.
         key_path: of the private key that tunnels shall have.
     """
 
-    def __init__(self, state_dir: Path, tracking: str = "") -> None:
-        self.address, self._tracking = "", tracking
+    def __init__(self, state_dir: Path) -> None:
+        self.address = self.tracking = ""
         self.is_active, self.public_key = True, ""
         self.key_path = self._alone_path = state_dir / "wireguard.key"
         self._folder = state_dir
@@ -122,7 +118,7 @@ class Vrrp:
             raise
         self.address = source if version_of(source) == 4 else ""
         if spec.is_first or spec.peer_key:
-            self._daemon.reconcile(_settings(spec, source, self._tracking))
+            self._daemon.reconcile(_settings(spec, source, self.tracking))
             self.public_key = (
                 self.public_key or _openssl("pkey", "-pubout", "-in", self._own_key()).split("\n")[1]
             )
@@ -221,7 +217,7 @@ def _settings(spec: StandbySpec, source: str, tracking: str) -> str:
         own=source,
         number=spec.number,
         priority=BASE_PRIORITY,
-        preempt_s=PREEMPT_AFTER_S,
+        preempt_s=spec.preempt_s,
         tracking=tracking,
         tracked=TRACKED if tracking else "",
         advertise_s=ADVERTISE_S,

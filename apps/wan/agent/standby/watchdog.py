@@ -5,6 +5,7 @@ dead, the script also removes what would compete with it: tunnels with the same 
 """
 
 import hashlib
+import math
 import os
 import shlex
 import shutil
@@ -18,13 +19,14 @@ from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.standby import start_marker
 from nfvportal.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
 
-# 20 s without an agent. One that is starting gets 60 more checks in all, however often it starts.
+CHECK_INTERVAL_S: Final = 2
+# An agent that is starting gets 60 more checks in all, however often it starts.
 _TRACKING: Final = """\
 vrrp_script agent {{
   script "/bin/sh {folder}/check.sh"
-  interval 2
+  interval {interval_s}
   timeout 60
-  fall 10
+  fall {fall}
   rise 1
   weight {weight}
 }}
@@ -61,7 +63,13 @@ class Watchdog:
         self._starting = start_marker(self._state_dir.parent)
         name = f"nfvportal-standby-{hashlib.blake2s(bytes(self._state_dir), digest_size=4).hexdigest()}"
         self.folder = (Path("/run") if os.access("/run", os.W_OK) else self._state_dir) / name
-        self.tracking = _TRACKING.format(folder=self.folder, weight=AGENT_SCORE)
+
+    def tracking(self, agent_timeout_s: int) -> str:
+        """Return keepalived's settings that read the files."""
+        fall = math.ceil(agent_timeout_s / CHECK_INTERVAL_S)
+        return _TRACKING.format(
+            folder=self.folder, interval_s=CHECK_INTERVAL_S, fall=fall, weight=AGENT_SCORE
+        )
 
     def prepare(self, settings: GatewaySettings, pairs: Collection[PairSpec]) -> None:
         """Write the files, before keepalived reads them."""

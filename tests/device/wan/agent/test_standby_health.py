@@ -1,9 +1,11 @@
 """Which of two gateways ranks higher."""
 
 from apps.wan.agent.standby import health
-from apps.wan.agent.standby.health import AGENT_SCORE, HOLD_DOWN_S, UPLINK_SCORES, Uplink, UplinkHealth
+from apps.wan.agent.standby.health import AGENT_SCORE, UPLINK_SCORES, Uplink, UplinkHealth
 from apps.wan.agent.standby.vrrp import BASE_PRIORITY
 from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
+
+HOLD_DOWN_S = 12
 
 
 def test_a_dead_agent_loses_only_to_a_standby_with_uplinks():
@@ -17,7 +19,10 @@ def test_a_dead_agent_loses_only_to_a_standby_with_uplinks():
 def test_each_takeover_starts_a_hold_down():
     uplinks = UplinkHealth()
     steps = [(0, False), (1, True), (HOLD_DOWN_S, True), (HOLD_DOWN_S + 1, True), (98, False), (99, True)]
-    scores = [uplinks.score(health.NO_CARRIER, now_s, is_active=is_active) for now_s, is_active in steps]
+    scores = [
+        uplinks.score(health.NO_CARRIER, now_s, is_active=is_active, hold_down_s=HOLD_DOWN_S)
+        for now_s, is_active in steps
+    ]
     assert scores == [0, 50, 50, 0, 0, 50]
 
 
