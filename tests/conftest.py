@@ -11,6 +11,7 @@ from hypothesis import settings
 from pytest_django import DjangoDbBlocker
 
 from nfvportal.bench.steal import has_host, processors_awake
+from nfvportal.lab.launch import LabForbidden
 from tests.bed.portal import RUNNING
 from tests.support.examples import PROFILE, examples
 from tests.support.tables import empty_patiently, tables_note
@@ -55,9 +56,21 @@ def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, objec
 
 
 @pytest.hookimpl(wrapper=True)
+def pytest_runtest_setup() -> Generator[None, None, None]:
+    """Skip a test whose bed or lab this machine does not allow."""
+    try:
+        return (yield)
+    except LabForbidden as error:
+        pytest.skip(str(error))
+
+
+pytest_runtest_call = pytest_runtest_setup
+
+
+@pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Add what a whole portal logged to the report of a test that failed beside it."""
     report = yield
     if report.failed:
-        report.sections += [(f"logs of {portal.url}", portal.last_words()) for portal in RUNNING]
+        report.sections += [(f"logs of {portal.url}", portal.log_ends()) for portal in RUNNING]
     return report

@@ -1,13 +1,10 @@
-"""What a crash test does and asks as an operator: through REST, and behind the portal's back through the lab."""
+"""The lab's branch, as its portal shows it and as its kernels have it. The portal may be down meanwhile."""
 
 import json
-import os
-import signal
 from collections import Counter
 from typing import Any
 
-from nfvportal.lab.client import LabClient
-from nfvportal.supervise.check import Browser, CheckError, RoundTrip
+from nfvportal.supervise.check import CheckError
 from tests.bed.portal import WholePortal
 from tests.support.waiting import wait_until
 
@@ -15,32 +12,20 @@ WORKING = ("up", "pausing")
 UPSTREAM_GATEWAY = "gw-a"
 
 
-class Operator:
-    """Acts on one portal."""
-
-    def __init__(self, portal: WholePortal, lab: LabClient) -> None:
-        self.portal = portal
-        self.lab = lab
-        self.browser = Browser(portal.url)
-
-    def log_in(self) -> None:
-        """Log in through the form."""
-        trip = RoundTrip(self.portal.url, self.portal.password)
-        trip.login()
-        self.browser = trip.browser
-
-    # asking
+class BranchLab:
+    def __init__(self, portal: WholePortal) -> None:
+        self.portal, self.operator, self.lab = portal, portal.operator, portal.lab()
 
     def rows(self, path: str) -> list[dict[str, Any]]:
         """Return a REST collection; an answer that is no list yet counts as an empty one."""
         try:
-            return self.browser.rows(path)
+            return self.operator.rows(path)
         except CheckError:
             return []
 
     def mapping(self) -> dict[str, str]:
         """Return the portal's map: virtual subnet -> link."""
-        mapping: dict[str, str] = self.browser.get_json("/api/v1/wan/map/")["mapping"]
+        mapping: dict[str, str] = self.operator.get("wan/map/")["mapping"]
         return mapping
 
     def kernel_links(self) -> Counter[str]:
@@ -97,49 +82,29 @@ class Operator:
         before = self.bytes_received()
         wait_until(lambda: self.bytes_received() > before + 1_000_000, "traffic flows")
 
-    # acting
-
     def busy_link(self) -> str:
         """Return a link that carries a virtual subnet."""
         return sorted(self.mapping().values())[0]
 
     def start_fault_job(self, link: str, kind: str, duration_s: float, value: float | None = None) -> str:
-        """Start a fault through REST; return the address of its job."""
+        """Start a fault through REST; return the id of its job."""
         body: dict[str, Any] = {"link": link, "kind": kind, "duration_s": duration_s}
         if value is not None:
             body["value"] = value
-        status, headers, answer = self.browser.request(
-            "POST", "/api/v1/lab/faults/", json.dumps(body).encode(), "application/json"
-        )
-        assert status == 202, (status, answer)
-        return headers["location"]
+        return self.operator.start_job("lab/faults", body)
 
-    def job(self, path: str) -> dict[str, Any]:
+    def job(self, job_id: str) -> dict[str, Any]:
         """Return a job; {} while the portal cannot answer."""
         try:
-            job: dict[str, Any] = self.browser.get_json(path)
+            job: dict[str, Any] = self.operator.get(f"jobs/{job_id}")
         except CheckError:
             return {}
         return job
 
-    def wait_job(self, path: str, *states: str) -> dict[str, Any]:
+    def wait_job(self, job_id: str, *states: str) -> dict[str, Any]:
         """Wait until the job is in one of these states."""
-        wait_until(lambda: self.job(path).get("state") in states, f"job {path} is {states}", every_s=0.1)
-        return self.job(path)
-
-    def kill(self, name: str) -> int:
-        """Kill -9 one of the portal's processes; return its process id."""
-        pid = int(self.portal.instance()["pids"][name])
-        os.kill(pid, signal.SIGKILL)
-        return pid
-
-    def stop(self, name: str) -> None:
-        """Stop one of the portal's processes without ending it."""
-        os.kill(int(self.portal.instance()["pids"][name]), signal.SIGSTOP)
-
-    def wait_replaced(self, name: str, old_pid: int) -> None:
-        """Wait until the supervisor runs another process in its place."""
-        wait_until(lambda: self.portal.instance()["pids"][name] not in {0, old_pid}, f"{name} is back")
+        wait_until(lambda: self.job(job_id).get("state") in states, f"job {job_id} is {states}", every_s=0.1)
+        return self.job(job_id)
 
     def clear_faults(self) -> None:
         """Restore every link."""

@@ -1,40 +1,85 @@
-"""A small company on a simulated Internet. Agents reach the portal only through their providers.
+"""Topologies: a small company on a simulated Internet. Agents reach the portal only through their providers.
 
     b1-host -- b1-gw -wan1- isp1 (NAT) --+       +-- hq-gw -- hq-host
                      -wan2- isp2 (NAT) --+- net -+-- portal
     b2-host -- b2-gw -wan1- isp3 (NAT) --+       +-- web
 
-``net`` has no default route, so only packets for the portal leave the namespaces.
+``net`` has no default route, and the portal has none either.
 """
 
 from contextlib import contextmanager
 
-from tests.bed.network import (
-    LANS,
-    MANAGEMENT,
-    PORTAL_ADDRESS,
-    PREFIX,
-    SITES,
-    dropped,
-    inside,
-    ip,
-    run,
-    wire,
-)
+from tests.bed.agents import FROM_ARCHIVE, with_numba
+from tests.bed.network import LANS, SITES, Host, add_machines, connect_management, inside, ip, nft, wire
 from tests.bed.portal import INTERNET_TARGETS
+from tests.bed.processes import run
+from tests.support.shop import Shop
 
 WEB, HEADQUARTERS, BEHIND_NAT = "192.0.2.6", "203.0.113.2", "172.31.0.2"
 HOSTS = {site: LANS[site][0].replace(".1/24", ".10") for site in SITES}
 PUBLIC = {"isp1": "198.51.100.18", "isp2": "198.51.100.34", "isp3": "198.51.100.50"}
+# Probing every 10 ms would take most of a core, and see failures on a busy machine.
+RELAXED = {"probe_interval_ms": 100, "hold_max_s": 1}
+SHOP = Shop(*map(Host, ("b1-host", "b1-guest", "b1-camera", "hq-host", "web")))
+OTHER_BRANCH = Host("b2-host")
 
 
-def nft(name, commands):
-    return run(*inside(name, "nft", commands))
+def company(bed, environment=()):
+    """Both branches are added over REST with default settings. All hosts run ``echo`` and ``mirror``."""
+    operator = bed.operator
+    _cable()
+    bed.enrol("hq-gw", operator.add_site(name="hq", title="Headquarters"))
+    for site, count in (("b1", 2), ("b2", 1)):
+        branch = {
+            "name": site,
+            "headquarters": "hq-gw",
+            "networks": [lan.replace(".1/24", ".0/24") for lan in LANS[site][:count]],
+            "remote_networks": ["10.20.0.0/24"],
+            "links": [
+                {"interface": "wan1", "over": f"wan{number}", "capacity_bps": 10**8 // number}
+                for number in range(1, count + 1)
+            ],
+        }
+        (added,) = operator.post("wan/branches", [branch])
+        operator.change_pair(site, **RELAXED)
+        bed.enrol(f"{site}-gw", added["line"], *environment, *(with_numba() if site == "b1" else ()))
+    for host in ("web", "hq-host", "b1-host", "b2-host"):
+        bed.serve(host, "echo", "mirror")
+    operator.wait_up()
+    assert len(operator.states()) == 3
 
 
-def black_hole(provider):
-    """Drop everything that a provider forwards, while the carrier stays up."""
-    return dropped(provider, "inet", "forward", "")
+def shop_company(bed, sites=("b1", "b2")):
+    """The branches are added with the form, and ``b1`` is the shop of ``docs/wan/guide.md``.
+
+    Its hosts and LAN ports have no addresses. This kernel may lack VLANs, so each of its networks has a port.
+    """
+    operator = bed.operator
+    _cable()
+    add_machines("b1-guest", "b1-camera")
+    wire("b1-guest", "eth0", "b1-gw", "lan1")
+    wire("b1-camera", "eth0", "b1-gw", "lan2")
+    ip("b1-gw", "address flush dev lan0")
+    ip("b1-gw", "link set lan2 down")
+    for name in ("b1-host", "b1-guest", "b1-camera"):
+        ip(name, "address flush dev eth0")
+        run(*inside(name, "sysctl", "-qw", "net.ipv4.conf.all.rp_filter=0", "net.ipv4.conf.eth0.rp_filter=0"))
+    bed.enrol("hq-gw", operator.add_site(name="hq"))
+    common = {"headquarters": "hq-gw", "remote_networks": "10.20.0.0/24", "internet_end": "wan1"}
+    forms = {
+        "b1": {
+            "interface": "lan0",
+            "address": "10.11.1.1/24",
+            "internet_links": "wan1 50, wan2 20",
+            "internet_fallback": "on",
+        },
+        "b2": {"networks": "10.12.1.0/24", "internet_links": "wan1 50"},
+    }
+    for site in sites:
+        command = operator.add_site(name=site, **common, **forms[site])
+        operator.change_pair(site, **RELAXED | {"hold_max_s": 3})
+        bed.enrol(f"{site}-gw", command, *((*FROM_ARCHIVE, *with_numba()) if site == "b2" else ()))
+    operator.wait_up()
 
 
 def second_provider_route():
@@ -87,14 +132,9 @@ def _masquerade(name, interface):
     nft(name, f"table ip provider {{ chain out {{ {rule} }}; }}")
 
 
-def make_internet():
-    for name in ("net", "web", *PUBLIC, *(f"{site}-{kind}" for site in SITES for kind in ("gw", "host"))):
-        run("ip", "netns", "add", f"{PREFIX}{name}")
-        ip(name, "link set lo up")
-    run(*f"ip link add {MANAGEMENT} up type veth peer name portal netns {PREFIX}net".split())
-    run("ip", "address", "add", f"{PORTAL_ADDRESS}/30", "dev", MANAGEMENT)
-    ip("net", "address add 10.255.7.2/30 dev portal")
-    ip("net", "link set portal up")
+def _cable():
+    add_machines("net", "web", *PUBLIC, *(f"{site}-{kind}" for site in SITES for kind in ("gw", "host")))
+    connect_management("net", "portal")
     _masquerade("net", "portal")
     for target in INTERNET_TARGETS:
         ip("net", f"address add {target}/32 dev lo")

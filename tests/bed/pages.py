@@ -1,4 +1,4 @@
-"""A page that remembers everything the browser complained about."""
+"""Chromium, and pages that remember everything it complained about."""
 
 import contextlib
 from collections.abc import Iterator
@@ -6,9 +6,11 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urljoin
 
+import pytest
 from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect
 
-from tests.support.host_addresses import addresses_kept
+from tests.bed.portal import WholePortal
+from tests.support.chromium import MISSING, chromium, chromium_path
 from tests.support.waiting import PATIENCE_S
 
 # Runs before any script of the page; the messages reach us through the console.
@@ -70,9 +72,7 @@ class WatchedPage:
 
 
 @contextlib.contextmanager
-def watched_page(
-    browser: Browser, base_url: str, *, is_offline: bool = False, **context_options: Any
-) -> Iterator[WatchedPage]:
+def watched_page(browser: Browser, base_url: str, **context_options: Any) -> Iterator[WatchedPage]:
     """Open a page in a context of its own; on leaving, fail on every complaint that was not expected."""
     context = browser.new_context(base_url=base_url, **context_options)
     context.add_init_script(LISTEN)
@@ -87,8 +87,7 @@ def watched_page(
     page.on("console", on_console)
     page.on("pageerror", lambda error: watched.complaints.append(f"exception: {error}"))
     try:
-        with contextlib.nullcontext() if is_offline else addresses_kept():
-            yield watched
+        yield watched
         assert watched.unexpected() == []
     finally:
         context.close()
@@ -111,3 +110,25 @@ def press_until_focused(page: Page, target: Locator, key: str = "Tab", limit: in
             return
         page.keyboard.press(key)
     raise AssertionError(f"{key} does not reach {target}")
+
+
+@pytest.fixture(scope="package")
+def browser() -> Iterator[Browser]:
+    """Chromium; the tests are skipped where there is none."""
+    if chromium_path() is None:
+        pytest.skip(MISSING)
+    with chromium() as started:
+        yield started
+
+
+USERS = {"vera": "viewer", "otto": "operator"}
+USER_PASSWORD = "a-long-test-password-7"
+
+
+def add_users(portal: WholePortal, then: str = "") -> None:
+    """Add one viewer and one operator to the portal; go on with another script, because each start takes seconds."""
+    script = "from django.contrib.auth.models import Group, User\n" + "".join(
+        f"User.objects.create_user({name!r}, password={USER_PASSWORD!r}).groups.add(Group.objects.get(name={role!r}))\n"
+        for name, role in USERS.items()
+    )
+    portal.manage("shell", "--command", script + then)

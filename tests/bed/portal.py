@@ -1,4 +1,4 @@
-"""A whole portal of its own: ``manage.py up`` on a free port with a temporary state directory."""
+"""The launcher: every portal of a test or benchmark is ``nfvportal up``, started here."""
 
 import contextlib
 import json
@@ -9,29 +9,31 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
 import psycopg2
 import pytest
 import yaml
+from psycopg2.errors import LockNotAvailable
 
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.topology import TOPOLOGIES
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import postgres_plan
-from nfvportal.supervise.tether import tether
 from tests import CHECKOUT
+from tests.bed.client import Operator
+from tests.bed.processes import end, log_ends, spawn
 from tests.support.commands import Commands
 from tests.support.template import tables_copy, tables_template
+from tests.support.waiting import wait_until
 
-# Portals that run now, for whoever tells of a failed test.
+# The portals whose logs go into the report of a failed test.
 RUNNING: "list[WholePortal]" = []
-READY_WITHIN_S = 180.0
-STOP_WITHIN_S = 120.0
+MANAGE = (sys.executable, "manage.py")
+READY_WITHIN_S = 600
 DISK_BYTES = 4 << 30  # a limit: memory is taken only for what is written
 # Documentation addresses, so that no gateway of a test pings a public host.
 INTERNET_TARGETS = ("192.0.2.101", "192.0.2.102", "192.0.2.103")
@@ -41,19 +43,99 @@ OWN_NAMES = {
     "DATABASE_URL", "VALKEY_URL", "SECRET_KEY", "FIELD_KEYS", "LAB_ENABLED", "LAB_SOCKET", "LAB_TOPOLOGY", "PORT",
     "DEBUG", "NFV_PROFILE", "NFV_STATE_DIR", "NFV_RUN_DIR", "PORTAL_ORIGINS", "ALLOWED_HOSTS",
 }  # fmt: skip
+# A machine that runs tests has pauses that 30 ms of patience takes for failures of a link; each would double the wait
+# for the next restoration, up to a minute. And 100 probes a second are most of what a quiet branch costs.
+PATIENCE = """
+from apps.wan.models import SitePair
+from nfvportal.inventory.desired_states import devices_mark
+for pair in SitePair.objects.all():
+    pair.probe_interval_ms = 30
+    pair.probe_multiplier = 10
+    pair.hold_max_s = 2
+    pair.save()
+    devices_mark([pair.gateway_a_id, pair.gateway_b_id])
+"""
 
 
-@dataclass(frozen=True, slots=True)
+def portal_environment(**settings: str) -> dict[str, str]:
+    """Return this process's environment without the test run's own servers, and with some settings."""
+    kept = {name: value for name, value in os.environ.items() if name not in OWN_NAMES}
+    return kept | {"INTERNET_TARGETS": ",".join(INTERNET_TARGETS)} | settings
+
+
 class WholePortal:
-    """A running portal; ``environment`` is what its commands need to find it."""
+    """A portal that can be started and stopped repeatedly. As a context, it is stopped at the end.
 
-    url: str
-    password: str
-    paths: Paths
-    process: subprocess.Popen[bytes]
-    environment: dict[str, str]
-    output_path: Path
-    commands: Commands
+    Args:
+        folder: gets its output, and by default its data.
+        program: the command before ``up``.
+        environment: by default, ``portal_environment()``.
+    """
+
+    def __init__(self, folder: Path, *, program=MANAGE, cwd=CHECKOUT, environment=None) -> None:
+        self.folder, self._program, self._cwd = folder, program, cwd
+        self.environment = environment or portal_environment()
+        if "NFV_STATE_DIR" not in self.environment:
+            self.environment |= {"NFV_STATE_DIR": f"{folder}/state", "NFV_RUN_DIR": f"{folder}/run"}
+        self.paths = Paths.from_env(self.environment)
+        self.process = None
+        self.url = self.password = ""
+
+    def __enter__(self) -> "WholePortal":
+        RUNNING.append(self)
+        return self
+
+    def __exit__(self, _, error, __) -> None:
+        if isinstance(error, Exception):
+            error.add_note(self.log_ends())
+        RUNNING.remove(self)
+        self.stop()
+
+    def spawn(self, *arguments: str, **settings: str) -> None:
+        """Run ``up``, on a free port unless the arguments name one, and do not wait."""
+        command = [*self._program, "up", "--port", "0", *arguments]
+        self.process = spawn(command, self.folder / "up.out", cwd=self._cwd, env=self.environment | settings)
+
+    def wait_ready(self) -> bool:
+        """Wait until it serves or has ended; return whether it serves."""
+        wait_until(
+            lambda: "Press Ctrl-C" in self.output() or not self.is_running,
+            "the portal starts",
+            within_s=READY_WITHIN_S,
+        )
+        if not self.is_running:
+            return False
+        self.url = re.search(r"Ready in .*: (http\S+)", self.output())[1]
+        if found := PASSWORD.search(self.output()):  # only the first start shows it
+            self.password = found[1]
+        return True
+
+    def start(self, *arguments: str, **settings: str) -> None:
+        """Start it, and wait until it serves."""
+        self.spawn(*arguments, **settings)
+        assert self.wait_ready(), f"the portal did not start:\n{self.output()}"
+
+    def stop(self) -> None:
+        self.commands.end()
+        if self.process:
+            end(self.process)
+
+    @property
+    def is_running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
+    def output(self) -> str:
+        """Return what the last ``up`` has printed."""
+        return (self.folder / "up.out").read_text(errors="replace")
+
+    @cached_property
+    def operator(self) -> Operator:
+        """The first administrator, logged in."""
+        return Operator(self.url, self.password)
+
+    @cached_property
+    def commands(self) -> Commands:
+        return Commands(self.environment)
 
     def instance(self) -> dict[str, Any]:
         """Return what ``instance.json`` says now."""
@@ -75,12 +157,32 @@ class WholePortal:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    def ask(self, query: str) -> list[tuple[Any, ...]]:
-        """Return what the portal's database answers."""
-        connection = psycopg2.connect(self.instance()["database_url"])
-        with contextlib.closing(connection), connection.cursor() as cursor:
-            cursor.execute(query)
-            return cursor.fetchall()
+    def ask(self, statement: str, *values: object) -> list[tuple[Any, ...]]:
+        """Run SQL in the portal's database, and return its rows."""
+        connection = psycopg2.connect(self.environment.get("DATABASE_URL") or self.instance()["database_url"])
+        with contextlib.closing(connection), connection, connection.cursor() as cursor:
+            cursor.execute(statement, values or None)
+            return cursor.fetchall() if cursor.description else []
+
+    def forget_alarms(self) -> None:
+        """Spare the next test the time until alarms close, and their count of flaps."""
+
+        def is_deleted() -> bool:
+            with contextlib.suppress(LockNotAvailable):  # gives way before a deadlock is detected
+                self.ask("SET lock_timeout = 100; TRUNCATE alarms_alarm, alarms_incident CASCADE")
+                return True
+            return False
+
+        wait_until(is_deleted, "the alarms are deleted")
+
+    def kill(self, part: str, number: int = signal.SIGKILL) -> int:
+        """Send a signal to one of the portal's processes; return its id."""
+        pid = self.instance()["pids"][part]
+        os.kill(pid, number)
+        return pid
+
+    def wait_replaced(self, part: str, old_pid: int) -> None:
+        wait_until(lambda: self.instance()["pids"][part] not in {0, old_pid}, f"{part} is back")
 
     @contextlib.contextmanager
     def full_disk(self) -> Iterator[None]:
@@ -104,44 +206,22 @@ class WholePortal:
         )
         return done.returncode == 0
 
-    def last_words(self, lines: int = 12) -> str:
-        """Return the ends of all logs of the portal and of its lab's agents: beat's schedule tells nothing."""
-        logs = sorted({*self.paths.logs.glob("*.log"), *self.paths.state.glob("agents/*/*.log")})
-        ends = {log: _output(log).splitlines()[-lines:] for log in logs if log.name != "beat.log"}
-        return "\n".join(f"--- {log.parent.name}/{log.name}\n" + "\n".join(end) for log, end in ends.items())
+    def log_ends(self) -> str:
+        """Return the ends of the logs of the portal and of its agents."""
+        logs = [
+            *self.folder.glob("*.out"),
+            *self.paths.logs.glob("*.log"),
+            *self.paths.agents.glob("*/*.log"),
+        ]
+        return log_ends(log for log in logs if log.name != "beat.log")
 
 
-# A machine that runs tests has pauses that 30 ms of patience takes for failures of a link; each would double the wait
-# for the next restoration, up to a minute. And 100 probes a second are most of what a quiet branch costs.
-PATIENCE = """
-from apps.wan.models import SitePair
-from nfvportal.inventory.desired_states import devices_mark
-for pair in SitePair.objects.all():
-    pair.probe_interval_ms = 30
-    pair.probe_multiplier = 10
-    pair.hold_max_s = 2
-    pair.save()
-    devices_mark([pair.gateway_a_id, pair.gateway_b_id])
-"""
-
-
-def _output(path: Path) -> str:
-    return path.read_text(errors="replace")
-
-
-def _wait_ready(process: subprocess.Popen[bytes], paths: Paths, output_path: Path) -> str:
-    """Wait for the address and the one-time password; return the password."""
-    deadline_s = time.monotonic() + READY_WITHIN_S
-    while True:
-        found = PASSWORD.search(_output(output_path))
-        if found and paths.instance.exists():
-            return found[1]
-        if process.poll() is not None or time.monotonic() > deadline_s:
-            logs = "\n".join(
-                f"--- {log.name}\n{_output(log)[-1500:]}" for log in sorted(paths.logs.glob("*.log"))
-            )
-            raise RuntimeError(f"the portal did not start:\n{_output(output_path)}\n{logs}")
-        time.sleep(0.05)
+@contextlib.contextmanager
+def portal_folder() -> Iterator[Path]:
+    """Yield a temporary folder whose path is short enough for Unix sockets."""
+    with tempfile.TemporaryDirectory(prefix="nfvwhole-", ignore_cleanup_errors=True) as name:
+        Path(name).chmod(0o755)  # PostgreSQL under its own user must reach its data below
+        yield Path(name)
 
 
 def _own_disk(folder: Path) -> list[str]:
@@ -165,63 +245,26 @@ def _slower_branch(folder: Path, rate_ratio: float) -> str:
 
 @contextlib.contextmanager
 def whole_portal(
-    *arguments: str,
-    rate_ratio: float = 1.0,
-    profile: str = "",
-    has_disk: bool = False,
-    allowed_hosts: str = "",
+    *arguments: str, rate_ratio: float = 1.0, has_disk: bool = False, **settings: str
 ) -> Iterator[WholePortal]:
-    """Start a portal with ``manage.py up --port 0`` and further arguments; end it and remove its files after.
+    """Yield a new, running portal, whose database has its tables already.
 
     Args:
-        rate_ratio: of the branch's links: who only looks at traffic leaves the processor to others.
-        profile: ``production``, or the default.
+        arguments: of ``up``. The default is a lab of the topology ``branch``.
+        rate_ratio: of that topology's links. Slower ones need less CPU time.
         has_disk: whether the state directory is a disk of its own, for ``full_disk``. Only root can make one.
-        allowed_hosts: the setting of that name, or its default.
-
-    Raises:
-        RuntimeError: it did not come up; the message holds its logs.
     """
-    base = Path(tempfile.mkdtemp(prefix="nfvwhole-"))
-    base.chmod(0o755)  # Postgres under its own user must reach its data below
-    paths = Paths(state=base / "state", run=base / "run")
-    if not has_disk:
-        paths.make_directories()
-        tables_copy(postgres_plan(paths, {}))
-    environment = {name: value for name, value in os.environ.items() if name not in OWN_NAMES}
-    environment |= {"NFV_STATE_DIR": str(paths.state), "NFV_RUN_DIR": str(paths.run), "NFV_PROFILE": profile}
-    environment["INTERNET_TARGETS"] = ",".join(INTERNET_TARGETS)
-    if allowed_hosts:
-        environment["ALLOWED_HOSTS"] = allowed_hosts
-    output_path = base / "up.out"
-    if "--topology" not in arguments:
-        # Half the agents of the demo, and all that most tests look at.
-        topology = "branch" if rate_ratio == 1.0 else _slower_branch(base, rate_ratio)
-        arguments = (*arguments, "--topology", topology)
-    command = [sys.executable, "manage.py", "up", "--port", "0", *arguments]
-    with output_path.open("wb") as output:
-        process = subprocess.Popen(
-            [*_own_disk(paths.state), *command] if has_disk else command,
-            cwd=CHECKOUT, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
-            start_new_session=True, preexec_fn=tether(signal.SIGTERM),
-        )  # fmt: skip
-    if has_disk:  # mounted where only the portal sees it; others reach it through the portal
-        paths = Paths(state=Path(f"/proc/{process.pid}/root{paths.state}"), run=paths.run)
-        environment["NFV_STATE_DIR"] = str(paths.state)
-    commands = Commands(environment)
-    try:
-        password = _wait_ready(process, paths, output_path)
-        url = str(json.loads(paths.instance.read_text())["web_url"])
-        portal = WholePortal(url, password, paths, process, environment, output_path, commands)
-        RUNNING.append(portal)
-        yield portal
-    finally:
-        RUNNING[:] = [portal for portal in RUNNING if portal.process is not process]
-        commands.end()
-        process.send_signal(signal.SIGTERM)
-        try:
-            process.wait(timeout=STOP_WITHIN_S)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-        shutil.rmtree(base, ignore_errors=True)
+    with portal_folder() as folder:
+        if "--topology" not in arguments:
+            topology = "branch" if rate_ratio == 1.0 else _slower_branch(folder, rate_ratio)
+            arguments = (*arguments, "--topology", topology)
+        program = (*_own_disk(folder / "state"), *MANAGE) if has_disk else MANAGE
+        with WholePortal(folder, program=program, environment=portal_environment(**settings)) as portal:
+            if not has_disk:
+                portal.paths.make_directories()
+                tables_copy(postgres_plan(portal.paths, {}))
+            portal.start(*arguments)
+            if has_disk:  # mounted where only the portal sees it; others reach it through the portal
+                portal.environment["NFV_STATE_DIR"] = f"/proc/{portal.process.pid}/root{portal.paths.state}"
+                portal.paths = Paths.from_env(portal.environment)
+            yield portal

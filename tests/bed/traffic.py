@@ -1,13 +1,21 @@
-"""Traffic that runs through a change. Hosts are as in ``shop.py``."""
+"""Traffic between machines. Sockets come from a ``Host``, and programs run on a machine of some name."""
 
 import contextlib
+import select
 import socket
+import subprocess
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
+from pathlib import Path
 
+from tests.bed.network import inside
 from tests.support.waiting import PATIENCE_S
+
+TRAFFIC = Path(__file__).with_name("traffic_program.py")
+PROGRAM = (sys.executable, "-IS", str(TRAFFIC))
 
 
 @contextlib.contextmanager
@@ -83,3 +91,34 @@ def _waiting(receiver):
 def longest_gap_s(times_s):
     """Call it while the traffic still runs: the time since its last success counts too."""
     return max(after - before for before, after in pairwise([*times_s, time.monotonic()]))
+
+
+def seen_as(client, server, address, port=8601, server_port=0, wait_s=1.0):
+    """Return the source of a TCP connection to an address, as the server's host sees it; empty if none arrives."""
+    with server.socket(socket.SOCK_STREAM) as listener, client.socket(socket.SOCK_STREAM) as link:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind(("", server_port or port))
+        listener.listen()
+        link.settimeout(wait_s)
+        with contextlib.suppress(OSError):
+            link.connect((address, port))
+            if select.select([listener], [], [], wait_s)[0]:
+                accepted, (source, _) = listener.accept()
+                accepted.close()
+                return source
+    return ""
+
+
+def traffic(machine: str, *arguments: str) -> subprocess.Popen[str]:
+    """Start a client of ``traffic_program.py``."""
+    return subprocess.Popen(inside(machine, *PROGRAM, *arguments), stdout=subprocess.PIPE, text=True)
+
+
+def wait_answered(device: str, server: str) -> None:
+    """Wait until a device's datagrams come back from a server."""
+    assert traffic(device, "answer", server, str(PATIENCE_S)).communicate()[0], f"{device} reaches {server}"
+
+
+def mirrored(machine: str, server: str, port: str = "8080") -> str:
+    """Return the address that a server's ``mirror`` sees; empty if it does not respond."""
+    return traffic(machine, "who", server, port).communicate()[0]

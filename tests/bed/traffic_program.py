@@ -1,4 +1,4 @@
-"""Traffic without anything of ours: ``python traffic.py echo|answer|gap|sink|fill|mirror|who [HOST SECONDS]``.
+"""Traffic without our code: ``traffic_program.py echo|answer|gap|sink|fill|mirror|who [HOST SECONDS]``.
 
 ``gap`` sends a datagram each 10 ms and prints the longest time without an answer, in ms. ``sink`` prints the rate of
 each connection that ends, in Mbit/s.

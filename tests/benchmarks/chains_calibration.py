@@ -7,8 +7,7 @@ from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from tests.bed.portal import whole_portal
-from tests.support.chain_operator import ChainOperator
-from tests.support.rack import loops_ensure
+from tests.support.rack import SERVERS, loops_ensure
 
 OFF_GOAL_PERCENT = 25.0
 # Longer than drift needs to be noticed.
@@ -22,23 +21,20 @@ def calibration_rows(options: BenchOptions) -> list[Row]:
     loops_ensure()
     rows = []
     with whole_portal("--topology", "datacenter") as portal:
-        operator = ChainOperator(portal)
-        operator.wait_for_trials()
+        operator = portal.operator
+        operator.wait_for_trials(len(SERVERS))
         plans = {name: operator.plan(name) for name, _, _ in CHAINS}  # before any packet took a chain
         for name, plan in plans.items():
-            operator.finish(operator.start(f"plans/{plan['id']}/apply/"))
+            operator.run_job(f"chains/plans/{plan['id']}/apply/")
             time.sleep(LIVE_S)
-            (live,) = operator.get(f"deployments/?chain={name}")["results"]
-            p50_us = operator.get(f"deployments/{live['id']}/")["comparison"]["p50_us"]
+            (live,) = operator.get(f"chains/deployments/?chain={name}")["results"]
+            p50_us = operator.get(f"chains/deployments/{live['id']}/")["comparison"]["p50_us"]
             off = 100 * abs(p50_us["predicted"] / p50_us["measured"] - 1)
             rows.append(
                 Row(f"calibration: {name}, first p50 off by", off, "%", OFF_GOAL_PERCENT, detail=p50_us)
             )
-            operator.finish(operator.start(f"chains/{name}/remove/"))
-        reasons = [
-            row["data"]["reason"]
-            for row in operator.browser.rows("/api/v1/events/?type=chains.plan_proposed")
-        ]
+            operator.run_job(f"chains/chains/{name}/remove/")
+        reasons = [row["data"]["reason"] for row in operator.rows("events/?type=chains.plan_proposed")]
     return [
         *rows,
         Row("calibration: drift after a first apply", len(reasons), "count", 0.0, detail={"why": reasons}),

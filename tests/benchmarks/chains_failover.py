@@ -9,7 +9,8 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any, Final
 
-from tests.bed.agents import SiteOperator, entered_sites, wait_answered
+from tests.bed.agents import new_bed
+from tests.bed.traffic import wait_answered
 from tests.support.waiting import wait_until
 from tests.system.boxes.server_pair import ALLOWED, CLIENT, DENIED, ServerPair, received_count, sending
 
@@ -23,11 +24,6 @@ CHAINS: Final[dict[str, dict[str, Any]]] = {
 # Flows are offloaded, and the servers report, before the next fault.
 SETTLE_S: Final = 3.0
 Fault = Callable[[str], AbstractContextManager[None]]
-
-
-class _Operator(SiteOperator):
-    def _enter_all(self) -> None:
-        """Leave the WAN out."""
 
 
 def outage_s(pair: ServerPair, chain: str, fault: Fault) -> float:
@@ -45,8 +41,8 @@ def outage_s(pair: ServerPair, chain: str, fault: Fault) -> float:
 
 def main(rounds: int, names: list[str]) -> None:
     """Print one line per chain and fault."""
-    with entered_sites(_Operator) as operator:
-        pair = ServerPair(operator)
+    with new_bed() as bed:
+        pair = ServerPair(bed)
         faults = {"killed": pair.killed, "cut off": pair.cut_off, "fabric only": pair.fabric_unplugged}
         for name in names:
             pair.deploy(name, CHAINS[name])
@@ -64,7 +60,7 @@ def main(rounds: int, names: list[str]) -> None:
                     passed = received_count(DENIED) - before
                     shown = ", ".join(f"{time_s:.1f}" for time_s in times_s)
                     print(f"{name}, {label}: {shown} s; denied packets passed: {passed}", flush=True)
-            operator.run_job(f"chains/chains/{name}/remove")
+            bed.operator.run_job(f"chains/chains/{name}/remove")
 
 
 if __name__ == "__main__":

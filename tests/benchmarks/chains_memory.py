@@ -18,6 +18,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 
 from apps.mptcp.engine import KERNEL_SET
@@ -25,16 +26,15 @@ from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.linux.commands import ProgramMissingError, find_program
 from nfvportal.plane.jit.builds import wait_until_ready
-from tests.bed.agents import entered_sites
-from tests.bed.internet import HOSTS, WEB, make_internet
-from tests.bed.network import PREFIX, inside, ip, run
+from tests.bed.agents import FROM_ARCHIVE, Bed, new_bed
+from tests.bed.internet import HOSTS, WEB, company
+from tests.bed.network import inside, ip, pids_of
+from tests.bed.processes import run
 from tests.benchmarks.process_memory import Usage, descendants, usage_of
 from tests.support.rack import loops_ensure
 from tests.support.split_marker import PARAMS
 from tests.support.waiting import wait_until
-from tests.system.boxes.test_chains import submit, wait_ready
-from tests.system.internet.conftest import InternetOperator
-from tests.system.internet.features import DENIED, GATEWAY, SLICE, SLICE_HOST, Features
+from tests.system.internet.features import DENIED, GATEWAY, SLICE, SLICE_HOST
 
 GOAL_MB = 250.0
 ROLES = ("mptcp.sensor", "mptcp.enforcer", "cluster.switch")
@@ -45,20 +45,13 @@ NFS = [
 ]
 
 
-class _ArchiveOperator(InternetOperator):
-    """Its agents import from their archive, as installed ones do. That takes more heap than a checkout's bytecode."""
-
-    def join(self, device: str, line: str, *variables: str) -> None:
-        super().join(device, line, *variables, "PYTHONSAFEPATH=1")  # or the working directory comes first
-
-
 def memory_rows(options: BenchOptions) -> list[Row]:
     """Return the memory of the agent's processes, and that of third-party daemons."""
     try:
         for program in ("iperf3", "suricata"):
             find_program(program)
-        with full_gateway() as operator:
-            _transfer(operator, 1 if options.quick else 5)
+        with full_gateway() as bed:
+            _transfer(bed, 1 if options.quick else 5)
             usages = usage_of(gateway_processes())
     except (LabForbidden, ProgramMissingError) as error:
         return [Row("memory: not measured", None, "MB", detail={"why": str(error)})]
@@ -71,11 +64,13 @@ def memory_rows(options: BenchOptions) -> list[Row]:
 
 
 @contextmanager
-def full_gateway() -> Iterator[InternetOperator]:
-    """Yield the operator of a company whose first branch has every app on."""
+def full_gateway() -> Iterator[Bed]:
+    """Yield a company whose first branch has every app on."""
     loops_ensure()
     wait_until_ready(KERNEL_SET)
-    with entered_sites(_ArchiveOperator, make_internet) as operator:
+    # The agents import from their archive, as installed ones do. That takes more heap than a checkout's bytecode.
+    with new_bed(partial(company, environment=FROM_ARCHIVE)) as bed:
+        operator = bed.operator
         ip("hq-host", f"address add {SLICE_HOST}/24 dev eth0")
         operator.change_pair(
             "b1",
@@ -83,39 +78,34 @@ def full_gateway() -> Iterator[InternetOperator]:
             has_tcp_proxy=True,
             traffic_classes=["voice", "interactive", "bulk"],
         )
-        submit(
-            operator, "/chains/classifiers/add/", site="b1", name=GATEWAY, mode="routed", lan_interface="lan0"
-        )
-        device = operator.browser.get_json(f"/api/v1/inventory/devices/{wait_ready(operator, GATEWAY)}/")
+        operator.attach(site="b1", name=GATEWAY, mode="routed", lan_interface="lan0")
+        device = operator.get(f"inventory/devices/{operator.wait_attached(GATEWAY)}/")
         operator.change("inventory/devices", {"name": GATEWAY}, roles=[*device["roles"], *ROLES])
         sensor = json.dumps({"interface": "lan0", "sampling_ratio": 0.1}).encode()
         status, _, body = operator.browser.request(
             "PUT", f"/api/v1/mptcp/sensors/{GATEWAY}/", sensor, "application/json", "*"
         )
         assert status < 300, body
-        features = Features(operator)
-        features.call("chains/chains", name="site", attachment=GATEWAY, rate_pps=1000, nfs=NFS)
-        operator.run_job(f"chains/plans/{operator.run_job('chains/chains/site/plan')['plan']}/apply")
+        operator.call("chains/chains", name="site", attachment=GATEWAY, rate_pps=1000, nfs=NFS)
+        operator.apply("site")
         operator.wait_up()
-        path = f"/api/v1/slices/slices/{features.call('slices/slices', **SLICE)['id']}/"
-        wait_until(
-            lambda: operator.browser.get_json(path)["state"] == "active", "the slice is active", every_s=0.3
-        )
-        features.wait_applied()
-        yield operator
+        path = f"/api/v1/slices/slices/{operator.call('slices/slices', **SLICE)['id']}/"
+        wait_until(lambda: operator.get(path)["state"] == "active", "the slice is active", every_s=0.3)
+        operator.wait_applied(GATEWAY)
+        yield bed
 
 
-def _transfer(operator: InternetOperator, duration_s: int) -> None:
+def _transfer(bed: Bed, duration_s: int) -> None:
     """Upload and download through the proxy, the slice and the local break-out."""
     for host, address in (("hq-host", HOSTS["hq"]), ("hq-host", SLICE_HOST), ("web", WEB)):
-        log = operator.start(host, "iperf3", "-s", "-B", address, "--forceflush")
+        log = bed.start(host, "iperf3", "-s", "-B", address, "--forceflush")
         wait_until(lambda log=log: "listening" in log.read_text(), "iperf3 listens")
         run(*inside("b1-host", "iperf3", "-c", address, "--bidir", "-t", str(duration_s)))
 
 
 def gateway_processes() -> set[int]:
     """Return the processes of the gateway, with those of NFs in network namespaces of their own."""
-    return descendants(map(int, run("ip", "netns", "pids", f"{PREFIX}{GATEWAY}").split()))
+    return descendants(pids_of(GATEWAY))
 
 
 def _row(figure: str, usages: list[Usage], goal_mb: float | None) -> Row:

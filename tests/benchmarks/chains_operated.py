@@ -16,7 +16,6 @@ from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
 from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.chains_speed import CHAIN_ENDS, FLOOD, FLOWS, capture_of
-from tests.support.chain_operator import API, ChainOperator
 from tests.support.rack import SERVERS, loops_ensure, nf_pids
 
 RATE_PPS, STEP_S = 150_000, 12
@@ -49,17 +48,17 @@ def operated_rows(options: BenchOptions) -> list[Row]:
 
 def operated(portal: WholePortal) -> Iterator[Row]:
     """Yield the row of each step, once it is done; each brings a thousand flows more."""
-    operator, lab = ChainOperator(portal), portal.lab()
-    operator.wait_for_trials()
-    for device in operator.browser.rows("/api/v1/inventory/devices/"):
+    operator, lab = portal.operator, portal.lab()
+    operator.wait_for_trials(len(SERVERS))
+    for device in operator.rows("inventory/devices/"):
         if device["name"] == "dc-generator":  # the demo's packets would be counted with ours
-            _change(operator, "PATCH", f"/api/v1/inventory/devices/{device['id']}/", {"roles": []})
-    operator.send("POST", "chains/", CHAIN, status=201)
+            operator.send("PATCH", f"/api/v1/inventory/devices/{device['id']}/", {"roles": []})
+    operator.send("POST", "chains/chains/", CHAIN, status=201)
     assert (added := lab.exec("dc-sink", ["nft", COUNTER]))["exit_code"] == 0, added
 
     def apply(instances: int) -> None:
-        _change(operator, "PUT", f"{API}/chains/busy/", {**CHAIN, "instances": instances})
-        operator.finish(operator.start(f"plans/{operator.plan('busy')['id']}/apply/"))
+        operator.send("PUT", "chains/chains/busy", {**CHAIN, "instances": instances})
+        operator.apply("busy")
 
     steps: dict[str, Callable[[], None]] = {
         "apply": lambda: apply(1),
@@ -72,13 +71,6 @@ def operated(portal: WholePortal) -> Iterator[Row]:
     for number, (name, step) in enumerate(steps.items(), 1):
         capture = capture_of(portal.paths.state, 60, number * FLOWS, *CHAIN_ENDS)
         yield _row(lab, capture, name, step)
-
-
-def _change(operator: ChainOperator, method: str, path: str, fields: object) -> None:
-    status, _, answer = operator.browser.request(
-        method, path, json.dumps(fields).encode(), "application/json", "*"
-    )
-    assert status == 200, answer
 
 
 def _kill(lab: LabClient) -> None:

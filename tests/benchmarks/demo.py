@@ -1,11 +1,7 @@
 """Suite ``demo``: how soon ``up --lab`` is usable, and what it costs while nobody watches."""
 
 import contextlib
-import json
 import os
-import signal
-import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -16,11 +12,8 @@ from typing import Any, Final
 import psycopg2
 
 from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.supervise.tether import tether
-from tests import CHECKOUT
-from tests.bed.portal import OWN_NAMES
+from tests.bed.portal import WholePortal
 from tests.support.live_demo import LIVE, alarms_opened, live_apps, median_latencies_us
-from tests.support.waiting import wait_until
 
 URL_GOAL_S: Final = 60.0
 FIRST_GOAL_S, LATER_GOAL_S = 180.0, 45.0
@@ -48,30 +41,13 @@ class _Demo:
 def _demo(base: Path, more: Mapping[str, str]) -> Iterator[_Demo]:
     """Run the demo with its data in ``base``."""
     base.chmod(0o755)  # PostgreSQL may run as another user
-    environment = {name: value for name, value in os.environ.items() if name not in OWN_NAMES}
-    environment |= {"NFV_STATE_DIR": str(base / "state"), "NFV_RUN_DIR": str(base / "run"), **more}
-    output, started_s = base / "up.out", time.monotonic()
-    with output.open("wb") as file:
-        process = subprocess.Popen(
-            [sys.executable, "manage.py", "up", "--lab", "--port", "0"],
-            cwd=CHECKOUT, env=environment, stdin=subprocess.DEVNULL, stdout=file, stderr=file,
-            start_new_session=True, preexec_fn=tether(signal.SIGTERM),
-        )  # fmt: skip
-    try:
-        wait_until(
-            lambda: "Ready in" in output.read_text() or process.poll() is not None, "the URL is shown",
-            every_s=0.1, within_s=LIVE_TIMEOUT_S,
-        )  # fmt: skip
-        if process.poll() is not None:
-            raise RuntimeError(f"the portal did not start: {output.read_text()}")
+    started_s = time.monotonic()
+    with WholePortal(base) as portal:
+        portal.start("--lab", **more)
         url_after_s = time.monotonic() - started_s
-        instance = json.loads((base / "run" / "instance.json").read_text())
-        with contextlib.closing(psycopg2.connect(instance["database_url"])) as connection:
+        with contextlib.closing(psycopg2.connect(portal.instance()["database_url"])) as connection:
             connection.autocommit = True
-            yield _Demo(process.pid, started_s, url_after_s, connection)
-    finally:
-        process.terminate()
-        process.wait()
+            yield _Demo(portal.process.pid, started_s, url_after_s, connection)
 
 
 def _start_rows(demo: _Demo, start: str, goal_s: float | None) -> list[Row]:

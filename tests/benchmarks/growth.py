@@ -3,7 +3,6 @@
 Each size gets a new portal, which imports a branch table. Its export is then applied to a second, empty portal.
 """
 
-import json
 import statistics
 import time
 from collections.abc import Callable, Iterator
@@ -11,13 +10,11 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
-from urllib.parse import urlencode
 
 import psutil
 
 from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.supervise.check import RoundTrip
+from tests.bed.client import Operator
 from tests.bed.portal import WholePortal, whole_portal
 from tests.support.waiting import wait_until
 from tests.unit.wan.branches import HUB_COUNT, branch_table
@@ -30,49 +27,26 @@ PATIENCE_S = 900
 Figures = dict[str, tuple[float, str]]  # name -> value and unit
 
 
-class Administrator:
-    """Uses one portal over HTTP."""
+class Administrator(Operator):
+    """Imports into one portal, and measures it."""
+
+    WITHIN_S = PATIENCE_S
 
     def __init__(self, portal: WholePortal) -> None:
+        super().__init__(portal.url, portal.password)
         self.portal = portal
-        trip = RoundTrip(portal.url, portal.password)
-        trip.login()
-        self.browser = trip.browser
-
-    def post(self, path: str, body: object) -> dict[str, str]:
-        """Send JSON; return the response's headers."""
-        status, headers, text = self.browser.request(
-            "POST", path, json.dumps(body).encode(), "application/json"
-        )
-        assert status < 300, text[:1000]
-        return headers
-
-    def finished(self, location: str) -> dict[str, Any]:
-        """Wait for a job to succeed, and return it."""
-        path = f"/api/v1/jobs/{location.rstrip('/').rpartition('/')[2]}/"
-        wait_until(
-            lambda: self.browser.get_json(path)["finished_at_s"],
-            "the job ends",
-            every_s=0.5,
-            within_s=PATIENCE_S,
-        )
-        job: dict[str, Any] = self.browser.get_json(path)
-        assert job["state"] == "succeeded", job["error"]
-        return job
 
     def csv_import(self, table: str, *lines: str) -> float:
         """Import CSV; return the seconds that its job ran."""
-        job = self.finished(self.post(f"/api/v1/{table}/import/", {"csv": "\n".join(lines)})["location"])
+        job_id = self.start_job(f"{table}/import", {"csv": "\n".join(lines)})
+        self.finish(job_id)
+        job = self.get(f"jobs/{job_id}")
         return float(job["finished_at_s"] - job["started_at_s"])
 
     def branches_import(self, count: int) -> None:
         """Paste a branch table into the page, and wait for its job."""
-        form = urlencode({"table": branch_table(range(1, count + 1))}).encode()
-        status, headers, page = self.browser.request(
-            "POST", "/wan/sites/add/", form, "application/x-www-form-urlencoded"
-        )
-        assert status == 302, page.decode()
-        assert self.finished(headers["location"])["result"]["created"] == count
+        job_page = self.submit("/wan/sites/add/", table=branch_table(range(1, count + 1)))
+        assert self.finish(Path(job_page).name)["created"] == count
 
     def settle(self) -> None:
         """Wait until all desired states are computed."""

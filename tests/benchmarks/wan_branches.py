@@ -15,7 +15,9 @@ from typing import Any
 
 from nfvportal.bench.rows import BenchOptions, Row
 from tests import CHECKOUT
-from tests.bed.agents import SiteOperator, entered_sites
+from tests.bed.agents import new_bed
+from tests.bed.client import Operator
+from tests.bed.leased_lines import leased_lines
 from tests.support.waiting import wait_until
 
 COUNT, COUNT_QUICK = 200, 20
@@ -60,9 +62,9 @@ def branch_tables(numbers: Sequence[int]) -> dict[str, str]:
 
 
 @contextmanager
-def crowd(operator: SiteOperator, devices: Sequence[dict[str, Any]]) -> Iterator[subprocess.Popen[str]]:
+def crowd(operator: Operator, devices: Sequence[dict[str, Any]]) -> Iterator[subprocess.Popen[str]]:
     """Let one process speak for some devices; wait until all have their first spec."""
-    url = operator.portal.url.replace("http:", "ws:")
+    url = operator.browser.base.replace("http:", "ws:")
     process = subprocess.Popen(
         [sys.executable, "-m", "tests.benchmarks.crowd", url],
         cwd=CHECKOUT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
@@ -70,7 +72,9 @@ def crowd(operator: SiteOperator, devices: Sequence[dict[str, Any]]) -> Iterator
     assert process.stdin is not None
     assert process.stdout is not None
     try:
-        process.stdin.writelines(f"{device['name']} {operator.token_of(device)}\n" for device in devices)
+        process.stdin.writelines(
+            f"{device['name']} {operator.new_token(device['id'])}\n" for device in devices
+        )
         process.stdin.write("\n")
         process.stdin.flush()
         assert process.stdout.readline() == "ready\n", "the crowd did not connect"
@@ -92,18 +96,19 @@ def _specs(process: subprocess.Popen[str]) -> dict[str, int]:
 def branches_rows(options: BenchOptions) -> list[Row]:
     """Return what a change at one branch sends, and how long pages and the sweep take."""
     count = COUNT_QUICK if options.quick else COUNT
-    with entered_sites() as operator:
+    with new_bed(leased_lines) as bed:
+        operator = bed.operator
         began_s = time.monotonic()
         for table, text in branch_tables(range(3, count + 1)).items():
-            operator.enter(table, text)
+            operator.import_csv(table, text)
         entered_s = time.monotonic() - began_s
-        devices = operator.browser.rows("/api/v1/inventory/devices/?page_size=500")
+        devices = operator.rows("inventory/devices/?page_size=500")
         known = {"hq-gw", "b1-gw", "b2-gw", "hq-host", "b1-host", "b2-host"}
         with crowd(operator, [device for device in devices if device["name"] not in known]) as process:
             ids = {device["name"]: device["id"] for device in devices}
             told, took_s = _changes(operator, process, ids, count)
             pages_s = _pages(operator)
-            printed = operator.portal.manage("shell", "-c", SWEEP)
+            printed = bed.portal.manage("shell", "-c", SWEEP)
     sweep_s = float(printed.split("sweep")[1])
     detail = {"branches": count, "quick": options.quick}
     slowest = max(pages_s, key=lambda path: pages_s[path])
@@ -118,7 +123,7 @@ def branches_rows(options: BenchOptions) -> list[Row]:
 
 
 def _changes(
-    operator: SiteOperator, process: subprocess.Popen[str], ids: dict[str, int], count: int
+    operator: Operator, process: subprocess.Popen[str], ids: dict[str, int], count: int
 ) -> tuple[list[int], list[float]]:
     """Change one branch after the other; return how many specs each sent, and when the portal knew it applied."""
     browser, told, took_s = operator.browser, [], []
@@ -151,9 +156,9 @@ def _changes(
     return told, took_s
 
 
-def _pages(operator: SiteOperator) -> dict[str, float]:
+def _pages(operator: Operator) -> dict[str, float]:
     """Return path -> seconds to the last byte, the second time a page is asked for."""
-    pair = operator.browser.rows("/api/v1/wan/site-pairs/")[0]["name"]
+    pair = operator.rows("wan/site-pairs/")[0]["name"]
     took_s = {}
     for page in PAGES:
         for _ in range(2):

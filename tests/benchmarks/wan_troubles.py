@@ -6,8 +6,9 @@ from itertools import pairwise
 from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.bed.agents import entered_sites, traffic, wait_answered
-from tests.bed.network import cut_off
+from tests.bed.agents import new_bed
+from tests.bed.leased_lines import add_standby, cut_off, leased_lines
+from tests.bed.traffic import traffic, wait_answered
 from tests.benchmarks.wan_bed import HOST, WanBed, wan_bed
 
 SERVER = "10.20.0.10"
@@ -110,9 +111,10 @@ def _goodput_bps(bed: WanBed, kind: str, value: float | None, after_s: float) ->
 def takeover_rows(options: BenchOptions) -> list[Row]:
     """Return a call's silence when the gateway at work loses all its cables; the call's links are tunnels."""
     rows = []
-    with entered_sites() as operator:
+    with new_bed(leased_lines) as bed:
+        operator = bed.operator
         for name, site in (("branch", "b2"), ("headquarters", "hq")):
-            operator.add_second_gateway(site)
+            add_standby(bed, site)
             gaps_ms = []
             for _ in range(1 if options.quick else options.repetitions or REPETITIONS):
                 at_work = operator.wait_standing_by(site)

@@ -9,8 +9,11 @@ from statistics import median
 
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.bench.steal import StealMeter
-from tests.bed.agents import SiteOperator, entered_sites, traffic
-from tests.bed.network import dropped, queues_set
+from tests.bed.agents import Bed, new_bed
+from tests.bed.client import Operator
+from tests.bed.faults import dropped
+from tests.bed.leased_lines import leased_lines, queues_set, sink_rates_mbps
+from tests.bed.traffic import traffic
 from tests.support.waiting import wait_until
 
 SERVER = "10.20.0.10"
@@ -28,12 +31,13 @@ def tunnel_rows(options: BenchOptions) -> list[Row]:
     rates_mbps: dict[str, list[int]] = {kind: [] for kind in SITES}
     gaps_ms: dict[str, list[int]] = {kind: [] for kind in SITES}
     starts = 2 if options.quick else STARTS
-    with entered_sites() as operator:
+    with new_bed(leased_lines) as bed:
+        operator = bed.operator
         false_count = _false_failovers(operator, starts)
         for _ in range(1 if options.quick else options.repetitions or REPETITIONS):
             for kind, site in SITES.items():
                 operator.wait_up()
-                rates_mbps[kind].append(_rate_mbps(operator, site))
+                rates_mbps[kind].append(_rate_mbps(bed, site))
                 gaps_ms[kind].append(_gap_ms(site))
                 sys.stderr.write(f"{kind}: {rates_mbps[kind][-1]} Mbit/s, gap {gaps_ms[kind][-1]} ms\n")
     ratio = median(rates_mbps["tunnel"]) / median(rates_mbps["plain"])
@@ -57,7 +61,7 @@ def tunnel_rows(options: BenchOptions) -> list[Row]:
     ]
 
 
-def _false_failovers(operator: SiteOperator, starts: int) -> int:
+def _false_failovers(operator: Operator, starts: int) -> int:
     """Return the failures reported while transfers fill the tunnels. Call it first: links learn their pauses."""
     before = len(operator.failovers())
     queues_set("200ms")
@@ -69,12 +73,12 @@ def _false_failovers(operator: SiteOperator, starts: int) -> int:
     return len(operator.failovers()) - before
 
 
-def _rate_mbps(operator: SiteOperator, site: str) -> int:
+def _rate_mbps(bed: Bed, site: str) -> int:
     """Return the goodput of one Multipath TCP connection."""
-    before = len(operator.sink_path.read_text().split())
+    before = len(sink_rates_mbps(bed))
     traffic(f"{site}-host", "fill", SERVER, str(FILL_S)).wait()
-    wait_until(lambda: len(operator.sink_path.read_text().split()) > before, "the transfer ended")
-    return int(operator.sink_path.read_text().split()[-1])
+    wait_until(lambda: len(sink_rates_mbps(bed)) > before, "the transfer ended")
+    return sink_rates_mbps(bed)[-1]
 
 
 def _gap_ms(site: str) -> int:

@@ -4,10 +4,10 @@ A host is anything with ``socket(kind)`` and ``run(command)``, whose interface i
 """
 
 import contextlib
-import select
 import socket
 from typing import Any, NamedTuple
 
+from tests.bed.traffic import seen_as
 from tests.support.lan_clients import dhcp_lease, resolve
 
 CAMERA, CAMERA_MAC, PUBLIC_PORT, CAMERA_PORT = "10.11.30.7", "02:00:00:00:30:07", 8443, 443
@@ -52,22 +52,6 @@ def join(host, mac, name, wait):
     for command in lease.commands:
         host.run(command)
     return lease
-
-
-def seen_as(client, server, address, port=8601, server_port=0, wait_s=1.0):
-    """Return the source of a TCP connection to an address, as the server's host sees it; empty if none arrives."""
-    with server.socket(socket.SOCK_STREAM) as listener, client.socket(socket.SOCK_STREAM) as link:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind(("", server_port or port))
-        listener.listen()
-        link.settimeout(wait_s)
-        with contextlib.suppress(OSError):
-            link.connect((address, port))
-            if select.select([listener], [], [], wait_s)[0]:
-                accepted, (source, _) = listener.accept()
-                accepted.close()
-                return source
-    return ""
 
 
 def check(shop, wait, *, web, hub, hub_host, outside_name, providers):

@@ -12,7 +12,7 @@ from typing import Any
 
 from nfvportal.lab.client import LabRefused, LabUnavailable
 from nfvportal.lab.topology import load_topology
-from tests.bed.branch_lab import Operator
+from tests.bed.branch_lab import BranchLab
 from tests.bed.portal import PATIENCE, whole_portal
 from tests.support import echo_flows
 from tests.support.waiting import wait_until
@@ -61,7 +61,7 @@ def shares(measured: dict[str, Any]) -> dict[str, float]:
     return {name: measured[name]["rate_bps"] / one["guaranteed_bps"] for name, one in SLICES.items()}
 
 
-class SliceLab(Operator):
+class SliceLab(BranchLab):
     """Requests slices over REST, and measures them from the lab's hosts."""
 
     def create(self, name: str) -> None:
@@ -71,8 +71,7 @@ class SliceLab(Operator):
             "destination_ports": FLOWS[name]["port"],
         }
         body = {"name": name, "source": "branch", "destination": "hq", "matches": [match], **SLICES[name]}
-        status, _, answer = self.browser.request("POST", API, json.dumps(body).encode(), "application/json")
-        assert status == 201, answer
+        self.operator.post(API, body, status=201)
 
     def wait_active(self) -> None:
         wait_until(
@@ -80,9 +79,8 @@ class SliceLab(Operator):
         )
 
     def delete_all(self) -> None:
-        for row in sorted(self.browser.rows(API), key=lambda row: bool(row["functions"])):
-            status, _, answer = self.browser.request("DELETE", f"{API}{row['id']}/", etag="*")
-            assert status == 204, answer
+        for row in sorted(self.operator.rows(API), key=lambda row: bool(row["functions"])):
+            self.operator.send("DELETE", f"{API}{row['id']}/", status=204)
 
     def alarmed(self, kind: str = "slices.degraded") -> set[str]:
         """Return the subjects of the open alarms of a kind."""
@@ -126,7 +124,7 @@ class SliceLab(Operator):
         if skips_timeout:
             self.portal.ask(
                 "UPDATE jobs_job SET heartbeat_at = now() - interval '1 minute', enqueued_at = NULL "
-                "WHERE state = 'running'; COMMIT; SELECT 1"
+                "WHERE state = 'running'"
             )
         return is_interrupted
 
@@ -152,13 +150,12 @@ class SliceLab(Operator):
 
 
 @contextlib.contextmanager
-def slice_lab() -> Iterator[SliceLab]:
+def slice_lab(**settings: str) -> Iterator[SliceLab]:
     """Yield the lab once its links are measured and traffic passes."""
-    with whole_portal("--topology", "edge") as portal:
-        lab = SliceLab(portal, portal.lab())
+    with whole_portal("--topology", "edge", **settings) as portal:
+        lab = SliceLab(portal)
         portal.manage("shell", "--command", PATIENCE)
         threading.Thread(target=lab.serve, daemon=True).start()
-        lab.log_in()
         lab.wait_settled()
         wait_until(lambda: all(lab.first_replies().values()), "traffic passes")
         ready = """

@@ -7,23 +7,21 @@ import subprocess
 import sys
 
 import pytest
-import requests
 
 from apps.cluster.agent.server.process import ServerProcess
 from nfvportal.supervise.tether import tether
 from tests.bed.portal import whole_portal
 from tests.device.cluster.etcd_requests import expect
 from tests.support.confined import assert_confined
-from tests.support.consensus import API, NAMES, servers_kill
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.consensus import NAMES, servers_kill
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.scenario
 TOKENS = """
 import json
 from nfvportal.inventory.services import device_token_rotate
 from tests.support.consensus import NAMES, device_make
-from tests.support.people import token_make, user_make
-tokens = {"api": token_make(user_make("script", "admin"), can_write=True)}
+tokens = {}
 for name in NAMES:
     tokens[name] = device_token_rotate(device=device_make(name, f"127.8.8.{name[1:]}"), actor=None)
 print(json.dumps(tokens))
@@ -50,27 +48,23 @@ def start_agent(tmp_path):
 
 
 def test_one_request_deploys_each_backend(start_agent, tmp_path):
-    def call(method, path, body=None):
-        headers = {"Authorization": f"Bearer {tokens['api']}"}
-        response = requests.request(method, url + API + path, json=body, headers=headers, timeout=PATIENCE_S)
-        assert response.ok, response.text
-        return response.json()
-
     def deploy(backend):
         members = [{"device": name} for name in NAMES]
-        row = call("POST", "deployments/", {"name": backend, "backend": backend, "members": members})
-        client = call("POST", "clients/", {"cluster": backend, "name": "script"})
-        # The timed scenarios run beside this one with priority, and can fill both cores for minutes.
+        row = portal.operator.post(
+            "cluster/deployments/", {"name": backend, "backend": backend, "members": members}
+        )
+        client = portal.operator.post("cluster/clients/", {"cluster": backend, "name": "script"})
         wait_until(
-            lambda: call("GET", f"deployments/{row['id']}/status/")["is_ready"],
+            lambda: portal.operator.get(f"cluster/deployments/{row['id']}/status/")["is_ready"],
             "ready",
             every_s=0.5,
-            within_s=420,
         )
         wait_until(
-            lambda: call("GET", f"clusters/{row['cluster']}/state/")["state"] == "up", "up", every_s=0.5
+            lambda: portal.operator.get(f"cluster/clusters/{row['cluster']}/state/")["state"] == "up",
+            "up",
+            every_s=0.5,
         )
-        return call("POST", f"clients/{client['id']}/connection/")
+        return portal.operator.call(f"cluster/clients/{client['id']}/connection/")
 
     with whole_portal("--no-lab", "--no-demo") as portal:
         url, tokens = (

@@ -3,9 +3,6 @@
 import json
 import re
 import shutil
-import signal
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -15,8 +12,7 @@ from django.db import connection
 
 from nfvportal.accounts.sealing import unseal
 from nfvportal.inventory.desired_states import device_reconcile
-from nfvportal.supervise.tether import tether
-from tests import CHECKOUT
+from tests.bed.portal import WholePortal
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.upgrades.installation import Installation, database_url, query
 
@@ -38,7 +34,7 @@ def test_up_shows_a_long_migration_and_computes_nothing_meanwhile(old):
     environment = {
         name: value for name, value in old.environment.items() if name not in ("VALKEY_URL", "NFV_RUN_DIR")
     }
-    output = old.folder / "up.out"
+    portal = WholePortal(old.folder, environment=environment)
     gateway_id = query(old.database, "SELECT id FROM inventory_device WHERE name = 'gw-a'")[0][0]
 
     def reconcile():
@@ -46,8 +42,8 @@ def test_up_shows_a_long_migration_and_computes_nothing_meanwhile(old):
             return device_reconcile(gateway_id)
 
     def shown(pattern):
-        assert up.poll() is None, output.read_text()
-        return re.search(pattern, output.read_text())
+        assert portal.is_running, portal.output()
+        return re.search(pattern, portal.output())
 
     waiting = "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
     with (
@@ -56,12 +52,8 @@ def test_up_shows_a_long_migration_and_computes_nothing_meanwhile(old):
         closing(psycopg2.connect(database_url(old.database))) as backup,
     ):
         backup.cursor().execute("LOCK TABLE wan_failoverevent IN ACCESS SHARE MODE")  # as pg_dump does
-        with output.open("wb") as file:
-            up = subprocess.Popen(
-                [sys.executable, "manage.py", "up", "--port", "0"], cwd=CHECKOUT, env=environment,
-                stdout=file, stderr=file, preexec_fn=tether(signal.SIGTERM),
-            )  # fmt: skip
-        try:
+        with portal:
+            portal.spawn()
             blocked = rf"wan\.0004\w+: running for \d+ s, waiting for a lock .* {backup.get_backend_pid()}"
             wait_until(lambda: shown(blocked), "the blocked migration in the terminal")
             specs = query(old.database, "SELECT spec FROM inventory_desiredstate WHERE role = 'wan.gateway'")
@@ -72,9 +64,6 @@ def test_up_shows_a_long_migration_and_computes_nothing_meanwhile(old):
             backup.rollback()
             computation.result(PATIENCE_S)
             wait_until(lambda: shown("Ready in"), "the portal serves")
-        finally:
-            up.terminate()
-            up.wait(PATIENCE_S)
-    numbers = re.findall(r"^  migration (\d+)/(\d+) \S+$", output.read_text(), re.MULTILINE)
+    numbers = re.findall(r"^  migration (\d+)/(\d+) \S+$", portal.output(), re.MULTILINE)
     assert numbers == [(str(number), str(len(numbers))) for number in range(1, len(numbers) + 1)]
     assert len(numbers) > 30

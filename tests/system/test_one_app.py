@@ -8,7 +8,6 @@ import pytest
 
 from nfvportal.conf.layout import IMPORT_ROOT
 from nfvportal.plugins.discovery import DEFAULT_APPS, manifest_of
-from nfvportal.supervise.check import RoundTrip
 from nfvportal.supervise.portal import PortalOptions
 from tests.bed.portal import whole_portal
 from tests.support.examples import repetitions
@@ -26,9 +25,7 @@ def test_one_app_alone(name, monkeypatch):
             text=True, capture_output=True, timeout=600, check=False,
         )  # fmt: skip
         assert check.returncode == 0, check.stdout + check.stderr
-        trip = RoundTrip(portal.url, portal.password)
-        trip.login()
-        browser = trip.browser
+        browser = portal.operator.browser
         overview, admin = (browser.request("GET", path)[2].decode() for path in ("/", "/admin/"))
         paths = json.loads(browser.request("GET", "/api/v1/schema/?format=json")[2])["paths"]
         roles = {role for device in browser.rows("/api/v1/inventory/devices/") for role in device["roles"]}

@@ -10,8 +10,7 @@ import socket
 import subprocess
 import sys
 import tempfile
-import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -22,7 +21,9 @@ from nfvportal.supervise.installation import NGINX, TLS, UNITS, WEB_PORTS, Serve
 from nfvportal.supervise.setup import tool_path
 from nfvportal.supervise.tether import tether
 from tests import CHECKOUT
+from tests.bed.client import Operator
 from tests.bed.portal import WholePortal, whole_portal
+from tests.bed.traffic import repeating
 from tests.support.examples import examples
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -117,7 +118,9 @@ def machine() -> Iterator[Machine]:
         pytest.skip("no nginx here")
     folder = Path(tempfile.mkdtemp(prefix="nfvtls-"))
     folder.chmod(0o755)  # nginx's workers have a user of their own
-    with whole_portal("--no-lab", "--no-demo", profile="production", has_disk=os.geteuid() == 0) as portal:
+    with whole_portal(
+        "--no-lab", "--no-demo", NFV_PROFILE="production", has_disk=os.geteuid() == 0
+    ) as portal:
         made = Machine(portal, folder)
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
@@ -134,23 +137,21 @@ def machine() -> Iterator[Machine]:
 
 
 @pytest.fixture
-def trip(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> RoundTrip:
+def operator(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Operator:
     """An operator who logged in through the proxy."""
     monkeypatch.setenv("SSL_CERT_FILE", str(machine.folder / "certificate.pem"))
-    trip = RoundTrip(machine.url, machine.portal.password)
-    trip.login()
-    return trip
+    return Operator(machine.url, machine.portal.password)
 
 
 @pytest.mark.scenario
-def test_pages_have_style_and_no_demo(trip: RoundTrip) -> None:
-    status, headers, page = trip.browser.request("GET", "/")
+def test_pages_have_style_and_no_demo(operator: Operator) -> None:
+    status, headers, page = operator.browser.request("GET", "/")
     assert status == 200
     assert headers["strict-transport-security"]
     for reference in {word for word in page.decode().split('"') if word.startswith("/static/")}:
-        assert trip.browser.request("GET", reference)[0] == 200, reference
-    assert trip.browser.rows("/api/v1/inventory/devices/") == []
-    assert "firewall" in {row["slug"] for row in trip.browser.rows("/api/v1/chains/nf-types/")}
+        assert operator.browser.request("GET", reference)[0] == 200, reference
+    assert operator.rows("inventory/devices/") == []
+    assert "firewall" in {row["slug"] for row in operator.rows("chains/nf-types/")}
 
 
 @pytest.mark.scenario
@@ -218,30 +219,14 @@ def fleet(machine: Machine) -> Iterator[Fleet]:
     fleet.process.communicate()
 
 
-@contextlib.contextmanager
-def meanwhile(work: Callable[[], object]) -> Iterator[None]:
-    """Do something again and again, with pauses that leave others the processor."""
-    is_over = threading.Event()
-
-    def repeat() -> None:
-        while not is_over.wait(0.03):
-            work()
-
-    working = threading.Thread(target=repeat)
-    working.start()
-    try:
-        yield
-    finally:
-        is_over.set()
-        working.join()
-
-
 @pytest.mark.scenario
 def test_web_processes_are_replaced_without_a_failed_request_or_a_lost_event(
-    machine: Machine, fleet: Fleet, trip: RoundTrip
+    machine: Machine, fleet: Fleet, operator: RoundTrip
 ) -> None:
     answers: list[int] = []
-    with meanwhile(lambda: answers.append(trip.browser.request("GET", "/api/v1/inventory/sites/")[0])):
+    with repeating(
+        lambda: answers.append(operator.browser.request("GET", "/api/v1/inventory/sites/")[0]), 0.03
+    ):
         machine.replace_webs()
     assert len(answers) > 10
     assert set(answers) == {200}
@@ -252,7 +237,7 @@ def test_web_processes_are_replaced_without_a_failed_request_or_a_lost_event(
 @pytest.mark.scenario
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a disk to fill")
 def test_a_full_disk_is_told_on_every_page_and_costs_no_event(
-    machine: Machine, fleet: Fleet, trip: RoundTrip
+    machine: Machine, fleet: Fleet, operator: RoundTrip
 ) -> None:
     sessions = "SELECT name, session_id FROM inventory_device ORDER BY name"
     before = machine.portal.ask(sessions)
@@ -262,7 +247,9 @@ def test_a_full_disk_is_told_on_every_page_and_costs_no_event(
         """Change something until the disk is full of it; what is acknowledged must stay."""
         site = {"name": f"full-{len(kept)}", "title": "x" * 200}
         body = json.dumps(site).encode()
-        status, _, answer = trip.browser.request("POST", "/api/v1/inventory/sites/", body, "application/json")
+        status, _, answer = operator.browser.request(
+            "POST", "/api/v1/inventory/sites/", body, "application/json"
+        )
         if status == 201:
             kept.append(site["name"])
             return False
@@ -272,7 +259,7 @@ def test_a_full_disk_is_told_on_every_page_and_costs_no_event(
     with machine.portal.full_disk():
         wait_until(is_refused, "a change is refused")
         for path in ("/", "/devices/", "/wan/", "/alarms/"):
-            status, _, page = trip.browser.request("GET", path)
+            status, _, page = operator.browser.request("GET", path)
             assert b"Free some disk space" in page, (path, status)
             assert status == 200, path
     fleet.check_events()
@@ -293,25 +280,23 @@ print(
 
 
 @pytest.mark.scenario
-def test_a_backup_under_load_is_the_same_portal_on_another_machine(machine: Machine, trip: RoundTrip) -> None:
-    def ask(path: str, body: dict[str, object]) -> dict[str, str]:
-        status, _, answer = trip.browser.request("POST", path, json.dumps(body).encode(), "application/json")
-        assert status in (200, 201), answer
-        made: dict[str, str] = json.loads(answer)
-        return made
-
-    ask("/api/v1/inventory/sites/", {"name": "lyon"})
-    device = ask("/api/v1/inventory/devices/", {"name": "gw", "site": "lyon", "kind": "gateway"})
-    token = ask(f"/api/v1/inventory/devices/{device['id']}/rotate-token/", {})["token"]
+def test_a_backup_under_load_is_the_same_portal_on_another_machine(
+    machine: Machine, operator: Operator
+) -> None:
+    operator.post("inventory/sites/", {"name": "lyon"})
+    device = operator.post("inventory/devices/", {"name": "gw", "site": "lyon", "kind": "gateway"})
+    token = operator.post(f"inventory/devices/{device['id']}/rotate-token/", {})["token"]
     look = "from nfvportal.inventory.services import device_authenticate; from nfvportal.accounts.sealing import {}"
     sealed = machine.portal.manage(
         "shell", "-v", "0", "-c", f"{look.format('seal')}; print(seal('secret'))"
     ).strip()
     file = machine.folder / "portal.tar.gz"
     made: list[dict[str, str]] = []
-    with meanwhile(lambda: made.append(ask("/api/v1/inventory/sites/", {"name": f"site-{len(made)}"}))):
+    with repeating(
+        lambda: made.append(operator.post("inventory/sites/", {"name": f"site-{len(made)}"})), 0.03
+    ):
         machine.portal.manage("backup", str(file))
-    with whole_portal("--no-lab", "--no-demo", profile="production") as other:
+    with whole_portal("--no-lab", "--no-demo", NFV_PROFILE="production") as other:
         newer = "CREATE TABLE newer (site bigint REFERENCES inventory_site)"  # of a version after the backup
         other.manage(
             "shell", "-c", f"from django.db import connection; connection.cursor().execute({newer!r})"

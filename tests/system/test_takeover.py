@@ -1,22 +1,21 @@
-"""Branch 2 gets a standby, more networks and a chain. Each test continues where the one before has ended."""
+"""Branch 2 gets a standby, more networks and a chain. Then its gateways fail, one after the other."""
 
 import html
 import re
 import signal
 import sys
 from contextlib import ExitStack, contextmanager
+from functools import partial
 
 import pytest
 
-from tests.bed.agents import with_numba
-from tests.bed.internet import WEB
-from tests.bed.network import PREFIX, dropped, inside, ip, run, unplugged, wire
-from tests.bed.traffic import exchange, probing, session
-from tests.support.shop import seen_as
+from tests.bed.agents import FROM_ARCHIVE, new_bed, with_numba
+from tests.bed.faults import dropped, unplugged
+from tests.bed.internet import SHOP, WEB, shop_company
+from tests.bed.network import Host, add_machines, inside, ip, wire
+from tests.bed.processes import run
+from tests.bed.traffic import exchange, probing, seen_as, session
 from tests.support.waiting import wait_until
-from tests.system.boxes.test_chains import deploy, submit, wait_ready
-from tests.system.shop.conftest import FROM_ARCHIVE
-from tests.system.shop.test_shop import SHOP, Host
 
 pytestmark = pytest.mark.lab
 FIRST, SECOND = GATEWAYS = "b2-gw", "b2-gw2"
@@ -40,9 +39,7 @@ def switch(name, first_port, interface, address):
 
 
 def cable():
-    for name in (SECOND, "b2-guests", "b2-phones"):
-        run("ip", "netns", "add", f"{PREFIX}{name}")
-        ip(name, "link set lo up")
+    add_machines(SECOND, "b2-guests", "b2-phones")
     for number, name in enumerate(("b2-host", "b2-guests", "b2-phones")):
         if number:
             wire(FIRST, f"lan{number}", name, "eth0")
@@ -89,12 +86,13 @@ def nothing_denied_passes():
     assert passed == [[], []]
 
 
-@pytest.fixture(scope="module")
-def site(operator):
+def build(bed, operator):
     cable()
-    line = operator.add_site(f"{PAGE}change/", does="add", addresses="lan0=10.12.1.1/24 wan1=192.168.1.4/24")
+    line = operator.add_device(
+        f"{PAGE}change/", does="add", addresses="lan0=10.12.1.1/24 wan1=192.168.1.4/24"
+    )
     # The system's Python has no numba.
-    operator.join(
+    bed.enrol(
         SECOND, f"{line} --no-automatic-packages", *FROM_ARCHIVE, *with_numba(), "PATH=/usr/sbin:/usr/bin"
     )
     assert operator.wait_standing_by("b2") == FIRST
@@ -104,8 +102,8 @@ def site(operator):
         "covers_all_networks": "on",
         "skipped_networks": "phones",
     }
-    submit(operator, "/chains/classifiers/add/", site="b2", name=FIRST, **point)
-    wait_ready(operator, FIRST)
+    operator.attach(site="b2", name=FIRST, **point)
+    operator.wait_attached(FIRST)
     for number, name in enumerate(("guests", "phones"), 1):
         network = {
             "interface": f"lan{number}",
@@ -113,11 +111,10 @@ def site(operator):
             "zone": "internet_only",
         }
         operator.call("wan/networks", gateway=FIRST, name=name, **network)
-    deploy(operator, "site", FIRST, firewall(DENIED))
-    return operator
+    operator.deploy("site", FIRST, firewall(DENIED))
 
 
-def test_later_networks_are_inspected_and_keep_their_zones(operator, site):
+def check_later_networks_are_inspected_and_keep_their_zones(operator):
     wait_carried_by(FIRST, STAFF, GUEST, PHONE)
     assert not seen_as(GUEST, SHOP.internet, WEB, DENIED)
     assert not seen_as(GUEST, STAFF, "10.12.1.10")
@@ -130,7 +127,7 @@ def test_later_networks_are_inspected_and_keep_their_zones(operator, site):
     assert "skip this chain: phones." in text_of(operator, "/chains/site/")
 
 
-def test_a_standby_without_its_chain_blocks_only_the_inspected_networks(operator, site):
+def check_a_standby_without_its_chain_blocks_only_the_inspected_networks(bed, operator):
     wait_until(
         lambda: re.search(
             "would block the traffic of lan0, lan1,.*agent install-packages", text_of(operator, PAGE)
@@ -143,21 +140,21 @@ def test_a_standby_without_its_chain_blocks_only_the_inspected_networks(operator
             wait_carried_by(SECOND, PHONE)
         assert not seen_as(STAFF, SHOP.internet, WEB)
         assert not seen_as(GUEST, SHOP.internet, WEB)
-        start = operator.stop_agent(SECOND)
-        install_numba(operator.agent_folder(SECOND) / "venv")
+        start = bed.stop_agent(SECOND)
+        install_numba(bed.agent_folder(SECOND) / "venv")
         start()
-        wait_ready(operator, SECOND)
+        operator.wait_attached(SECOND)
         wait_carried_by(SECOND, STAFF, GUEST)
 
 
-def test_a_session_survives_the_loss_of_all_uplinks_and_of_the_agent(operator, site):
+def check_a_session_survives_the_loss_of_all_uplinks_and_of_the_agent(bed, operator):
     wait_until(lambda: "synchronised" in text_of(operator, PAGE), "conntrackd works", every_s=0.5)
     with nothing_denied_passes(), session(GUEST, SHOP.internet, WEB) as ends:
         exchange(*ends)
         with dropped("isp3", "bridge", "input", "iifname second ether type ip"):
             wait_carried_by(FIRST, STAFF, GUEST)
             exchange(*ends)
-        operator.stop_agent(FIRST, signal.SIGKILL)
+        bed.stop_agent(FIRST, signal.SIGKILL)
         wait_carried_by(SECOND, STAFF, GUEST)
         exchange(*ends)
     wait_until(
@@ -166,31 +163,29 @@ def test_a_session_survives_the_loss_of_all_uplinks_and_of_the_agent(operator, s
     )
 
 
-def test_a_change_is_deployed_while_the_first_gateway_is_offline(operator, site):
+def check_a_change_is_deployed_while_the_first_gateway_is_offline(operator):
     wait_until(
         lambda: re.search(rf"{SECOND}\s+active", text_of(operator, PAGE)), "the portal knows", every_s=0.5
     )
     operator.run_job("chains/chains/site/remove")
-    deploy(operator, "changed", FIRST, firewall(DENIED + 1))
+    operator.deploy("changed", FIRST, firewall(DENIED + 1))
     assert seen_as(GUEST, SHOP.internet, WEB, DENIED, wait_s=10)
     assert not seen_as(GUEST, SHOP.internet, WEB, DENIED + 1)
     wait_until(
-        lambda: operator.browser.get_json("/api/v1/chains/chains/changed/latency/")["newest"],
+        lambda: operator.get("chains/chains/changed/latency/")["newest"],
         "counters",
         every_s=0.5,
     )
-    # An earlier test has deleted a link of branch 1, whose last report about it may have come too late.
-    rejected = operator.browser.rows("/api/v1/audit/?action=inventory.event_rejected")
-    assert not [row for row in rejected if FIRST in row["actor"]]
+    assert not operator.rows("audit?action=inventory.event_rejected")
 
 
-def test_revoking_one_gateway_changes_the_sites_key_and_revoking_both_ends_its_tunnels(operator, site):
+def check_revoking_one_gateway_changes_the_sites_key_and_revoking_both_ends_its_tunnels(bed, operator):
     def revoke(name):
-        (row,) = (row for row in operator.browser.rows("/api/v1/inventory/devices/") if row["name"] == name)
+        (row,) = (row for row in operator.rows("inventory/devices/") if row["name"] == name)
         operator.submit(f"/devices/{row['id']}/revoke/", is_sure="on")
 
     def keys():
-        return {key for (key,) in operator.portal.ask("SELECT public_key FROM wan_tunnelend")}
+        return {key for (key,) in bed.portal.ask("SELECT public_key FROM wan_tunnelend")}
 
     def is_connected():
         return seen_as(STAFF, SHOP.headquarters_host, "10.20.0.10", wait_s=3)
@@ -203,3 +198,15 @@ def test_revoking_one_gateway_changes_the_sites_key_and_revoking_both_ends_its_t
     wait_until(lambda: not is_connected(), "the tunnels end", every_s=0.5)
     operator.wait_applied("hq-gw")
     assert not is_connected()
+
+
+def test_a_site_with_a_chain_survives_takeovers():
+    times = {"STANDBY_HOLD_DOWN_S": "12", "STANDBY_PREEMPT_S": "5", "STANDBY_AGENT_TIMEOUT_S": "10"}
+    with new_bed(partial(shop_company, sites=["b2"]), **times) as bed:
+        operator = bed.operator
+        build(bed, operator)
+        check_later_networks_are_inspected_and_keep_their_zones(operator)
+        check_a_standby_without_its_chain_blocks_only_the_inspected_networks(bed, operator)
+        check_a_session_survives_the_loss_of_all_uplinks_and_of_the_agent(bed, operator)
+        check_a_change_is_deployed_while_the_first_gateway_is_offline(operator)
+        check_revoking_one_gateway_changes_the_sites_key_and_revoking_both_ends_its_tunnels(bed, operator)

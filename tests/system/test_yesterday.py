@@ -3,8 +3,6 @@
 The incidents overlap, because each takes minutes. Branch 1 has the host ``till``, and branch 2 the host ``desk``.
 """
 
-import os
-import signal
 import socket
 import subprocess
 import time
@@ -14,18 +12,18 @@ from types import SimpleNamespace
 import pytest
 
 from nfvportal.supervise.check import CheckError
-from tests.bed.internet import HOSTS, WEB, black_hole
-from tests.bed.network import dropped, inside, ip, run
-from tests.bed.traffic import probing, repeating, session
+from tests.bed.agents import new_bed
+from tests.bed.faults import black_hole, dropped, portal_down
+from tests.bed.internet import HOSTS, OTHER_BRANCH, SHOP, WEB, company
+from tests.bed.network import inside, ip, socket_of
+from tests.bed.processes import run
+from tests.bed.traffic import probing, repeating, seen_as, session
 from tests.support import shop
 from tests.support.chromium import chromium
 from tests.support.form_pages import FormPage
 from tests.support.lan_clients import name_server
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.boxes.test_chains import deploy
 from tests.system.internet.features import Features
-from tests.system.internet.observed import socket_of
-from tests.system.shop.test_shop import OTHER_BRANCH, SHOP
 
 pytestmark = pytest.mark.lab
 OUTAGE_S, RATES_BPS, DENIED = 180, {"download_bps": 8_000_000, "upload_bps": 4_000_000}, 8631
@@ -36,27 +34,14 @@ TILL, SERVER = SHOP.staff, SHOP.headquarters_host
 def tool(operator, name, **arguments):
     started = operator.call("wan/tool-runs", gateway="b1-gw", tool=name, arguments=arguments)
     path = f"/api/v1/wan/tool-runs/{started['id']}/"
-    wait_until(lambda: operator.browser.get_json(path)["state"] != "running", f"{name} ends", every_s=0.5)
-    return operator.browser.get_json(path)
+    wait_until(lambda: operator.get(path)["state"] != "running", f"{name} ends", every_s=0.5)
+    return operator.get(path)
 
 
 def findings(operator, site, since_s, until_s=""):
-    (row,) = (row for row in operator.browser.rows("/api/v1/inventory/sites/") if row["name"] == site)
+    (row,) = (row for row in operator.rows("inventory/sites/") if row["name"] == site)
     path = f"/api/v1/inventory/sites/{row['id']}/timeline/?since={since_s}&until={until_s}"
-    return operator.browser.get_json(path)["findings"]
-
-
-@contextmanager
-def stopped(portal):
-    """End all of the portal's processes but its databases; its supervisor starts them again afterwards."""
-    portal.process.send_signal(signal.SIGSTOP)
-    try:
-        for part, pid in portal.instance()["pids"].items():
-            if pid and part not in ("postgres", "valkey"):
-                os.kill(pid, signal.SIGKILL)
-        yield
-    finally:
-        portal.process.send_signal(signal.SIGCONT)
+    return operator.get(path)["findings"]
 
 
 @contextmanager
@@ -76,8 +61,15 @@ def uploading():
 
 
 @pytest.fixture(scope="module")
-def sites(company):
+def whole_bed():
+    with new_bed(company) as bed:
+        yield bed
+
+
+@pytest.fixture(scope="module")
+def sites(whole_bed):
     """Both branches have DHCP, and branch 1's first provider is slow."""
+    operator = whole_bed.operator
     for port, rate_bps in zip(("down0", "up0"), RATES_BPS.values(), strict=True):
         run(
             *inside(
@@ -86,15 +78,15 @@ def sites(company):
         )
     for number, (name, host) in enumerate({"till": TILL, "desk": OTHER_BRANCH}.items(), 1):
         gateway = f"b{number}-gw"
-        company.call(
+        operator.call(
             "wan/networks", gateway=gateway, name="staff", interface="lan0", address=f"10.1{number}.1.1/24"
         )
         host.run(f"ip link set eth0 address {MACS[name]}")
         shop.join(host, MACS[name], name, wait_until)
         ip(gateway, "neighbour flush dev lan0")
-    company.change("inventory/links", {"name": "b1-wan2"}, provider="Telco")
-    company.wait_up()
-    return company
+    operator.change("inventory/links", {"name": "b1-wan2"}, provider="Telco")
+    operator.wait_up()
+    return operator
 
 
 def test_a_speed_test_finds_the_rates_of_a_shaped_link_and_sets_its_bandwidth(sites):
@@ -107,7 +99,7 @@ def test_a_speed_test_finds_the_rates_of_a_shaped_link_and_sets_its_bandwidth(si
 
     done = wait_until(accurate_run, "a result is within 10 %", within_s=300)
     FormPage(sites.browser, f"/wan/tool-runs/{done['id']}/bandwidth/").confirm()
-    (link,) = (row for row in sites.browser.rows("/api/v1/inventory/links/") if row["name"] == "b1-wan1")
+    (link,) = (row for row in sites.rows("inventory/links/") if row["name"] == "b1-wan1")
     assert link["upload_bps"] == pytest.approx(done["result"]["upload_bps"], rel=0.01)
 
 
@@ -117,7 +109,7 @@ def overload_a_chain(operator):
 
     began_s = time.time()
     with Features(operator).available():
-        deploy(operator, "slow", "b1-gw", {"waiter": {"wait_us": 10_000}}, rate_pps=50)
+        operator.deploy("slow", "b1-gw", {"waiter": {"wait_us": 10_000}}, rate_pps=50)
         with (
             TILL.socket(socket.SOCK_DGRAM) as flood,
             repeating(lambda: [flood.sendto(b"x", (WEB, 9)) for _ in range(40)], 0.02),
@@ -126,10 +118,12 @@ def overload_a_chain(operator):
         operator.run_job("chains/chains/slow/remove")
 
 
-def deny(operator):
+def deny(bed):
+    operator = bed.operator
+
     def is_logged():
         """A connection can also fail because the gateway is still removing the chain."""
-        is_denied = not shop.seen_as(TILL, SERVER, HOSTS["hq"], DENIED)
+        is_denied = not seen_as(TILL, SERVER, HOSTS["hq"], DENIED)
         return is_denied and "wan.denied" in {each["kind"] for each in findings(operator, "b1", began_s)}
 
     began_s = time.time()
@@ -140,9 +134,9 @@ def deny(operator):
     )
     operator.call("wan/lan-settings", gateway="b1-gw", zone_policy="shops")
     wait_until(is_logged, "the rule works", every_s=1)
-    wait_until(lambda: shop.seen_as(TILL, SERVER, HOSTS["hq"]), "other connections pass")
+    wait_until(lambda: seen_as(TILL, SERVER, HOSTS["hq"]), "other connections pass")
     # If the portal stopped before that, the gateway would roll the change back.
-    trials = operator.agent_folder("b1-gw") / "state" / "rollback.json"
+    trials = bed.agent_folder("b1-gw") / "state" / "rollback.json"
     wait_until(lambda: trials.read_text().strip() == "{}", "the change is confirmed", every_s=0.3)
 
 
@@ -161,22 +155,22 @@ def run_tools(operator, folder):
 
 
 @pytest.fixture(scope="module")
-def past(sites, tmp_path_factory):
+def past(whole_bed, sites, tmp_path_factory):
     began_s = time.time()
     sites.change("inventory/links", {"name": "b1-wan1"}, capacity_bps=8_000_000, upload_bps=4_000_000)
     overload_a_chain(sites)
-    deny(sites)
+    deny(whole_bed)
     ip("b1-host", f"address add {STATIC}/24 dev eth0")
     run(*inside("b1-host", "ping", "-c1", "-I", STATIC, "10.11.1.1"), may_fail=True)
     with ExitStack() as incidents:
         incidents.enter_context(dropped("isp2", "inet", "forward", "numgen inc mod 13 0"))
         incidents.enter_context(uploading())
-        with stopped(sites.portal):
+        with portal_down(whole_bed.portal):
             incidents.enter_context(black_hole("isp3"))
             cut_s = time.time()
             time.sleep(45)
         restarted_s = time.time()
-        wait_until(lambda: is_back(sites, restarted_s), "the portal is back", every_s=1)
+        wait_until(lambda: is_back(whole_bed, restarted_s), "the portal is back", every_s=1)
         tools = run_tools(sites, tmp_path_factory.mktemp("capture"))
         time.sleep(max(0, cut_s + OUTAGE_S - time.time()))
         outage_s = time.time() - cut_s
@@ -184,12 +178,12 @@ def past(sites, tmp_path_factory):
     return SimpleNamespace(began_s=began_s, cut_s=cut_s, outage_s=outage_s, tools=tools)
 
 
-def is_back(operator, since_s):
+def is_back(bed, since_s):
     """The agents count as online from before the stop, until they reconnect or time out."""
     seen = f"SELECT name FROM inventory_device WHERE status = 'online' AND last_seen_at > to_timestamp({since_s})"
     with suppress(CheckError):
-        is_ready = operator.browser.request("GET", "/readyz")[0] == 200
-        return is_ready and {("hq-gw",), ("b1-gw",)} <= set(operator.portal.ask(seen))
+        is_ready = bed.operator.browser.request("GET", "/readyz")[0] == 200
+        return is_ready and {("hq-gw",), ("b1-gw",)} <= set(bed.portal.ask(seen))
     return False
 
 
@@ -209,9 +203,7 @@ def test_the_tools_answer(past):
 
 def test_an_outage_counts_in_full_although_the_portal_was_stopped(sites, past):
     def outages():
-        (site,) = (
-            row for row in sites.browser.get_json("/api/v1/wan/report/")["sites"] if row["site"] == "b2"
-        )
+        (site,) = (row for row in sites.get("wan/report/")["sites"] if row["site"] == "b2")
         return [
             each for each in site["failures"] if each["ended_s"] > past.cut_s and each["cause"] == "providers"
         ]
@@ -222,7 +214,7 @@ def test_an_outage_counts_in_full_although_the_portal_was_stopped(sites, past):
 
 
 @pytest.mark.browser
-def test_three_pages_lead_from_a_name_to_each_cause(sites, past):
+def test_three_pages_lead_from_a_name_to_each_cause(whole_bed, sites, past):
     expected = {
         "till": {
             "chains.overload": "Chain slow was overloaded.",
@@ -240,11 +232,11 @@ def test_three_pages_lead_from_a_name_to_each_cause(sites, past):
     for kind in expected["till"]:
         wait_until(lambda kind=kind: kind in kinds("b1"), f"{kind} is found", every_s=2)
     with chromium() as browser:
-        page = browser.new_page(base_url=sites.portal.url)
+        page = browser.new_page(base_url=whole_bed.portal.url)
         page.set_default_timeout(PATIENCE_S * 1000)
         page.goto("/login/")
         page.fill("[name=username]", "admin")
-        page.fill("[name=password]", sites.portal.password)
+        page.fill("[name=password]", whole_bed.portal.password)
         page.keyboard.press("Enter")
         page.wait_for_url(lambda url: "login" not in url)
         for name, causes in expected.items():
@@ -261,10 +253,7 @@ def test_three_pages_lead_from_a_name_to_each_cause(sites, past):
 
 def test_hits_are_counted_and_static_hosts_are_found(sites, past):
     def hits():
-        return [
-            row["hit_count"]
-            for row in sites.browser.get_json("/api/v1/wan/lan-status/?gateway=b1-gw")["rule_hits"]
-        ]
+        return [row["hit_count"] for row in sites.get("wan/lan-status/?gateway=b1-gw")["rule_hits"]]
 
     wait_until(lambda: all(hits()[:2]), "both rules have hits", every_s=1)
-    assert [row["mac"] for row in sites.browser.rows(f"/api/v1/wan/lan-hosts/?q={STATIC}")] == [MACS["till"]]
+    assert [row["mac"] for row in sites.rows(f"wan/lan-hosts/?q={STATIC}")] == [MACS["till"]]

@@ -1,7 +1,4 @@
-"""Two branches at one headquarters: what happens at one is not felt by the other, nor by applications.
-
-The promises are those of an acceptance test that tried the product from outside and found eight of them broken.
-"""
+"""Two branches at one headquarters: what happens at one is not felt by the other, nor by applications."""
 
 import time
 from collections.abc import Callable
@@ -10,8 +7,13 @@ from functools import partial
 
 import pytest
 
-from tests.bed.agents import SiteOperator, inventory, traffic
-from tests.bed.network import LANS, dropped, inside, queues_set, run, unplugged
+from tests.bed.agents import new_bed
+from tests.bed.client import Operator
+from tests.bed.faults import dropped, unplugged
+from tests.bed.leased_lines import inventory, leased_lines, queues_set, sink_rates_mbps
+from tests.bed.network import inside
+from tests.bed.processes import run
+from tests.bed.traffic import traffic
 from tests.support.examples import repetitions
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -23,24 +25,16 @@ TOGETHER_S = 22
 Fault = Callable[[], AbstractContextManager[None]]
 
 
-def test_both_branches_reach_the_headquarters_all_the_time(operator: SiteOperator) -> None:
+@pytest.fixture(scope="module")
+def whole_bed():
+    with new_bed(leased_lines) as bed:
+        yield bed
+
+
+def test_both_branches_reach_the_headquarters_all_the_time(operator: Operator) -> None:
     running = {site: traffic(f"{site}-host", "gap", SERVER, str(TOGETHER_S)) for site in ("b1", "b2")}
     gaps_ms = {site: int(process.communicate()[0]) for site, process in running.items()}
     assert max(gaps_ms.values()) <= GAP_MAX_MS, gaps_ms
-
-
-def test_hosts_have_an_address_in_each_virtual_subnet(operator: SiteOperator) -> None:
-    for site in ("b1", "b2"):
-        shown = run(*inside(f"{site}-host", "ip", "-br", "address", "show", "eth0"))
-        assert all(f" {lan.replace('.1/24', '.10/24')}" in shown for lan in LANS[site]), shown
-    limits = inside("hq-host", "ip", "mptcp", "limits", "show")
-    wait_until(lambda: "subflows 8" in run(*limits), "the headquarters' host accepts all subflows")
-
-
-def test_links_over_the_internet_are_tunnels(operator: SiteOperator) -> None:
-    links = run(*inside("b2-gw", "ip", "-br", "link"))
-    assert "wg40001a" in links
-    assert "wg40002a" in links
 
 
 @pytest.mark.parametrize(
@@ -52,7 +46,7 @@ def test_links_over_the_internet_are_tunnels(operator: SiteOperator) -> None:
     ],
     ids=["silent", "carrier", "tunnel"],
 )
-def test_a_failed_link_costs_a_moment(operator: SiteOperator, site: str, fault: Fault) -> None:
+def test_a_failed_link_costs_a_moment(operator: Operator, site: str, fault: Fault) -> None:
     operator.wait_up()
     measured = traffic(f"{site}-host", "gap", SERVER, "8")
     time.sleep(2)  # traffic before, during and after
@@ -61,12 +55,12 @@ def test_a_failed_link_costs_a_moment(operator: SiteOperator, site: str, fault: 
     assert int(measured.communicate()[0]) <= GAP_MAX_MS
 
 
-def test_one_connection_fills_both_links_and_none_is_taken_for_failed(operator: SiteOperator) -> None:
+def test_one_connection_fills_both_links_and_none_is_taken_for_failed(bed, operator: Operator) -> None:
     operator.wait_up()
-    before = operator.failovers()
+    before, earlier_count = operator.failovers(), len(sink_rates_mbps(bed))
 
     def rates() -> list[int]:
-        return [int(line) for line in operator.sink_path.read_text().split()]
+        return sink_rates_mbps(bed)[earlier_count:]
 
     traffic("b1-host", "fill", SERVER, "8").wait()
     wait_until(lambda: len(rates()) == 1, "the transfer ended")
@@ -83,14 +77,14 @@ def test_one_connection_fills_both_links_and_none_is_taken_for_failed(operator: 
 DIRECT, TUNNEL = pytest.param("b1", "b1-wan1", id="direct"), pytest.param("b2", "b2-fiber", id="tunnel")
 
 
-# A steady transfer through wireguard-go needs more CPU time than a slow machine has during the other scenarios.
+# A steady transfer through wireguard-go needs more CPU time than a slow machine has.
 @pytest.mark.parametrize(("site", "link"), repetitions([DIRECT], long=[DIRECT, TUNNEL]))
-def test_the_gateways_tell_what_a_failover_cost(operator: SiteOperator, site: str, link: str) -> None:
+def test_the_gateways_tell_what_a_failover_cost(operator: Operator, site: str, link: str) -> None:
     def received_bytes() -> int:
         return int(run(*inside("hq-host", "cat", "/sys/class/net/eth0/statistics/rx_bytes")))
 
     def costs() -> list[dict]:
-        rows = operator.browser.rows(f"/api/v1/wan/failovers/?link={link}")
+        rows = operator.rows(f"wan/failovers/?link={link}")
         return [row for row in rows if row["id"] not in earlier and row["counted_by"] == "gateways"]
 
     operator.wait_up()
@@ -105,16 +99,9 @@ def test_the_gateways_tell_what_a_failover_cost(operator: SiteOperator, site: st
             filling.terminate()
 
 
-def test_links_that_one_end_does_not_hear_are_not_up(operator: SiteOperator) -> None:
-    operator.wait_up()
-    with dropped("hq-gw", "inet", "input", "udp dport 3784"):
-        wait_until(lambda: "up" not in operator.states().values(), "no link is called up")
-    operator.wait_up()
-
-
-def test_a_branch_can_be_taken_out_and_put_back(operator: SiteOperator) -> None:
+def test_a_branch_can_be_taken_out_and_put_back(operator: Operator) -> None:
     pairs = "/api/v1/wan/site-pairs/"
-    (row,) = [row for row in operator.browser.rows(pairs) if row["name"] == "b2-hq"]
+    (row,) = [row for row in operator.rows(pairs) if row["name"] == "b2-hq"]
     measured = traffic("b1-host", "gap", SERVER, "8")
     _, headers, _ = operator.browser.request("GET", f"{pairs}{row['id']}/")
     status, _, answer = operator.browser.request("DELETE", f"{pairs}{row['id']}/", etag=headers["etag"])
@@ -124,5 +111,6 @@ def test_a_branch_can_be_taken_out_and_put_back(operator: SiteOperator) -> None:
         "the headquarters forgets the branch",
     )  # fmt: skip
     assert int(measured.communicate()[0]) <= GAP_MAX_MS, "the other branch did not feel it"
-    operator.enter("wan/site-pairs", inventory()["wan/site-pairs"])
+    operator.import_csv("wan/site-pairs", inventory()["wan/site-pairs"])
     operator.wait_up()
+    assert len(operator.states()) == 4

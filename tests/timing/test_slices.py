@@ -18,7 +18,7 @@ def measured_with_guarantees(lab, names):
 
 
 def test_slices_survive_overload_a_cut_link_and_killed_workers():
-    with slice_lab() as lab:
+    with slice_lab(ALARM_DELAYS="slices.degraded=5/2") as lab:
         before = lab.device_state()
         for name in ("control", "backup", "cameras"):
             lab.create(name)

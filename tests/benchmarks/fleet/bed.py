@@ -3,7 +3,6 @@
 import http.server
 import json
 import math
-import os
 import shutil
 import signal
 import subprocess
@@ -14,17 +13,16 @@ from collections import Counter
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from unittest.mock import patch
 from urllib.parse import urlsplit
 
 import psutil
 from websockets.exceptions import WebSocketException
 
-from nfvportal.supervise.check import CheckError, RoundTrip
+from nfvportal.supervise.check import CheckError
 from nfvportal.supervise.tether import tether
 from tests import CHECKOUT
-from tests.bed.operator import PortalClient
-from tests.bed.portal import whole_portal
+from tests.bed.client import Operator
+from tests.bed.portal import WholePortal, whole_portal
 from tests.support.waiting import wait_until
 
 PATIENCE_S = 900
@@ -72,19 +70,15 @@ def lan_of(number, index=0):
     return f"10.{64 + number // 128}.{number % 128 * 2 + index}"
 
 
-class FleetBed(PortalClient):
-    JOB_WITHIN_S = PATIENCE_S
+class FleetBed(Operator):
+    WITHIN_S = PATIENCE_S
 
     def __init__(self, stack, size):
         self.stack, self.size, self.pairs = stack, size, [f"b{number}" for number in range(1, size + 1)]
         self.hub_count = max(2, math.ceil(size / BRANCHES_PER_HUB))
         self.folder = Path(stack.enter_context(TemporaryDirectory(prefix="nfvfleet-", dir="/dev/shm")))
-        with patch.dict(os.environ, WEBHOOK_NETWORKS="127.0.0.1"):
-            self.portal = stack.enter_context(whole_portal("--no-lab", "--no-demo"))
-        self.server = self.portal.process
-        trip = RoundTrip(self.portal.url, self.portal.password)
-        trip.login()
-        super().__init__(trip.browser)
+        self.portal = stack.enter_context(whole_portal("--no-lab", "--no-demo", WEBHOOK_NETWORKS="127.0.0.1"))
+        super().__init__(self.portal.url, self.portal.password)
         self.pager = stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Pager))
         self.pager.titles = []
         threading.Thread(target=self.pager.serve_forever, daemon=True).start()
@@ -192,7 +186,7 @@ class FleetBed(PortalClient):
 
     def by_part(self, measure):
         """Sum a measure over the processes of each part of the portal, including PostgreSQL and Valkey."""
-        sums = Counter(supervisor=measure(psutil.Process(self.server.pid)))
+        sums = Counter(supervisor=measure(psutil.Process(self.portal.process.pid)))
         for part, pid in self.portal.instance()["pids"].items():
             for process in (
                 (psutil.Process(pid), *psutil.Process(pid).children(recursive=True)) if pid else ()
@@ -208,11 +202,10 @@ class FleetBed(PortalClient):
         return self.by_part(lambda process: process.memory_full_info().pss / 1e6)
 
     def stop_server(self):
-        self.server.terminate()
-        self.server.wait(120)
+        self.portal.stop()
 
     def start_server(self):
-        self.server = self._up(urlsplit(self.portal.url).port, self.portal.environment)
+        self.portal.start("--no-lab", "--no-demo", "--port", str(urlsplit(self.portal.url).port))
 
     def add_server(self):
         """Start a second portal on the same PostgreSQL and Valkey; return its process and URL."""
@@ -223,18 +216,11 @@ class FleetBed(PortalClient):
             "DATABASE_URL": self.portal.instance()["database_url"],
             "VALKEY_URL": self.portal.paths.valkey_url,
         }
-        process = self._up(0, self.portal.environment | own | shared)
-        return psutil.Process(process.pid), json.loads((state / "run/instance.json").read_text())["web_url"]
-
-    def _up(self, port, environment):
-        with (log := self.folder / f"up-{port}.log").open("w") as output:
-            command = ("manage.py", "up", "--no-lab", "--no-demo", "--port", str(port))
-            process = self._spawn(
-                *command, env=environment, stdout=output, stderr=output, start_new_session=True
-            )
-        self.wait(lambda: "Ready in" in log.read_text() or process.poll() is not None, "the portal starts")
-        assert process.poll() is None, log.read_text()
-        return process
+        second = self.stack.enter_context(
+            WholePortal(state, environment=self.portal.environment | own | shared)
+        )
+        second.start("--no-lab", "--no-demo")
+        return psutil.Process(second.process.pid), second.url
 
     def _spawn(self, *arguments, **options):
         process = subprocess.Popen(

@@ -14,14 +14,13 @@ from tempfile import TemporaryDirectory
 
 from apps.wan.agent.telemetry.links import AROUND_INCIDENT_S
 from nfvportal.bench.rows import Row
-from tests.bed.agents import entered_sites
-from tests.bed.internet import nft
-from tests.bed.network import PORTAL_ADDRESS, inside, run
+from tests.bed.agents import new_bed
+from tests.bed.internet import shop_company
+from tests.bed.network import PORTAL_ADDRESS, Host, inside, nft
+from tests.bed.processes import run
 from tests.benchmarks.fleet.gateways import DESTINATIONS
 from tests.support import shop
 from tests.support.waiting import wait_until
-from tests.system.shop.conftest import ShopOperator, make_network
-from tests.system.shop.test_shop import Host
 
 PORT, HOST_COUNT, MONTH_S = 18443, 50, 30 * 86_400
 NGINX = """
@@ -42,20 +41,17 @@ COUNTER = f"""table inet management {{
 ETHERNET_BYTES = 14
 
 
-def switch_to_tls(operator, stack):
+def switch_to_tls(bed, stack):
     folder = Path(stack.enter_context(TemporaryDirectory(prefix="nfvtls-")))
     certificate = (
         f"-out {folder}/certificate.pem -keyout {folder}/key.pem -addext subjectAltName=IP:{PORTAL_ADDRESS}"
     )
     run(*f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=portal {certificate}".split())
-    (folder / "nginx.conf").write_text(
-        NGINX.format(address=PORTAL_ADDRESS, port=PORT, portal=operator.portal.url)
-    )
+    (folder / "nginx.conf").write_text(NGINX.format(address=PORTAL_ADDRESS, port=PORT, portal=bed.portal.url))
     nginx = subprocess.Popen(["nginx", "-p", folder, "-c", "nginx.conf", "-e", "stderr"])
     stack.callback(stack.enter_context(nginx).terminate)
-    device, *command = operator.stop_agent("b1-gw").args
-    command.insert(command.index("-m") - 1, f"SSL_CERT_FILE={folder}/certificate.pem")
-    operator.start(device, *command, "--portal", f"wss://{PORTAL_ADDRESS}:{PORT}")
+    start = bed.stop_agent("b1-gw")
+    start("--portal", f"wss://{PORTAL_ADDRESS}:{PORT}", SSL_CERT_FILE=f"{folder}/certificate.pem")
 
 
 def host_sockets(stack):
@@ -79,8 +75,8 @@ def talk(sockets, duration_s):
 
 def traffic_rows(options):
     duration_s = 60 if options.quick else 900
-    with entered_sites(ShopOperator, make_network) as operator, ExitStack() as stack:
-        switch_to_tls(operator, stack)
+    with new_bed(shop_company) as bed, ExitStack() as stack:
+        switch_to_tls(bed, stack)
         sockets = host_sockets(stack)
         talk(sockets, AROUND_INCIDENT_S + 30)  # a start counts as an incident
         nft("b1-gw", COUNTER)
@@ -88,7 +84,7 @@ def traffic_rows(options):
         counter = json.loads(run(*inside("b1-gw", "nft", "-j", "list counter inet management both")))[
             "nftables"
         ][1]["counter"]
-        status = operator.browser.get_json("/api/v1/wan/lan-status/?gateway=b1-gw")
+        status = bed.operator.get("wan/lan-status/?gateway=b1-gw")
         assert status["is_online"]
         assert len(status["leases"]) == HOST_COUNT
         assert status["day_hosts"] or options.quick

@@ -1,14 +1,13 @@
 """The branch ``lyon`` of ``docs/wan/guide.md``. Its gateway is a virtual machine; all else runs natively."""
 
 import contextlib
-import json
 import socket
 import sys
 from collections.abc import Iterator
 from typing import Final
 
 from apps.wan.engine.pair_verdict import WORKING
-from tests.bed.agents import TRAFFIC
+from tests.bed.traffic import TRAFFIC
 from tests.external.vm.images import Image
 from tests.external.vm.machine import Machine
 from tests.external.vm.namespaces import Namespace
@@ -61,7 +60,7 @@ class Branch:
         admin.enrol_natively(
             network.hq, admin.add_site(name="hq", title="Headquarters"), network.folder / "hq-gw"
         )
-        (added,) = json.loads(admin.post("/api/v1/wan/branches/", [SITE])[1])
+        (added,) = admin.post("/api/v1/wan/branches/", [SITE])
         self.command: str = added["line"]
         self.change(internet_targets=[WEB], **PATIENT_PROBING)
         for space in (network.host, network.hqhost, network.internet):

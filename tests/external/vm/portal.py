@@ -11,16 +11,15 @@ import sys
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.supervise.check import Browser, RoundTrip
-from tests.bed.operator import PortalClient
+from nfvportal.supervise.check import Browser
+from tests.bed.client import Operator
 from tests.bed.portal import whole_portal
 from tests.external.vm.images import run
 from tests.external.vm.namespaces import Namespace
 from tests.external.vm.network import PORTAL_NAME, Network
-from tests.external.vm.waiting import PATIENCE_S, wait_for, wait_for_value
+from tests.external.vm.waiting import PATIENCE_S, wait_for
 
 NGINX = """
 daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr;
@@ -68,46 +67,21 @@ class RemoteBrowser(Browser):
         self._opener.add_handler(Handler())
 
 
-class Administrator(PortalClient):
+class Administrator(Operator):
     """Logs in as ``admin``. ``authority`` is the certificate that devices must trust."""
 
-    JOB_WITHIN_S = PATIENCE_S
+    WITHIN_S = PATIENCE_S
 
     def __init__(self, network: Network, authority: Path, password: str) -> None:
-        trip = RoundTrip(f"https://{PORTAL_NAME}", password)
-        trip.browser = RemoteBrowser(network, authority)
-        trip.login()
-        super().__init__(trip.browser)
+        super().__init__(f"https://{PORTAL_NAME}", password, RemoteBrowser(network, authority))
         self.authority = authority
-
-    def delete(self, path: str) -> None:
-        status, _, answer = self.browser.request("DELETE", f"/api/v1/{path}/", etag="*")
-        assert status < 300, answer
 
     def delete_device(self, name: str) -> None:
         self.change("inventory/devices", {"name": name}, roles=[])
         self.delete(f"inventory/devices/{self.row('inventory/devices', name)['id']}")
 
-    def row(self, table: str, name: str) -> dict[str, Any]:
-        (found,) = [row for row in self.browser.rows(f"/api/v1/{table}/") if row["name"] == name]
-        return found
-
-    def alarms(self) -> list[str]:
-        return [f"{row['title']}: {row['words']}" for row in self.browser.rows("/api/v1/alarms/?state=open")]
-
     def enrolment_command(self, device: str) -> str:
         return self.call(f"inventory/devices/{self.row('inventory/devices', device)['id']}/join")["line"]
-
-    def role_states(self, device: str) -> dict[str, str]:
-        """Return role -> ``applied``, or another state with its reason."""
-        path = f"/api/v1/inventory/devices/{self.row('inventory/devices', device)['id']}/desired-states/"
-        return {
-            row["role"]: row["word"] if row["word"] == "applied" else f"{row['word']}: {row['reason']}"
-            for row in self.browser.get_json(path)
-        }
-
-    def wait_applied(self, device: str) -> None:
-        wait_for_value(lambda: set(self.role_states(device).values()), {"applied"}, f"the roles of {device}")
 
     def update_agent(self, device: str) -> None:
         """Choose **Update agents**, and check that the device then runs the portal's agent."""
@@ -155,7 +129,7 @@ def native_portal(network: Network, *, has_key_usage: bool = False) -> Iterator[
     with contextlib.ExitStack() as stack:
         with network.internet.entered():
             portal = stack.enter_context(
-                whole_portal("--no-lab", "--no-demo", allowed_hosts=f"{PORTAL_NAME},localhost,127.0.0.1")
+                whole_portal("--no-lab", "--no-demo", ALLOWED_HOSTS=f"{PORTAL_NAME},localhost,127.0.0.1")
             )
         site = network.folder / "nginx.conf"
         site.write_text(

@@ -4,7 +4,6 @@ import contextlib
 
 from tests.external.vm.branch import GATEWAY, OTHER_PORT, Branch
 from tests.external.vm.kernels import install_kernels
-from tests.system.boxes.test_chains import deploy, submit
 
 FIREWALL = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp", "dst_port": [OTHER_PORT]}]}
 
@@ -16,15 +15,13 @@ def site_chain(branch: Branch):
     install_kernels(branch, "apps.chains.agent.fast.warming")
     branch.gateway.skip_byte_compiling()
     point = {"mode": "routed", "lan_interface": "lan0", "covers_all_networks": "on"}
-    submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, **point)
+    admin.attach(site="lyon", name=GATEWAY, **point)
     with contextlib.ExitStack() as undo:
-        undo.callback(
-            submit, admin, f"/chains/classifiers/{admin.row('inventory/devices', GATEWAY)['id']}/remove/"
-        )
+        undo.callback(admin.detach, admin.device_id(GATEWAY))
         admin.wait_applied(GATEWAY)
         # Beside the server's first measurement, an emulated forwarder misses its deadline.
         branch.gateway.run("while pgrep -f 'chains.agent.server.self_tes[t]'; do sleep 15; done")
-        deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
+        admin.deploy("site", GATEWAY, {"firewall": FIREWALL})
         undo.callback(admin.browser.request, "DELETE", "/api/v1/chains/chains/site/", etag="*")
         undo.callback(admin.run_job, "chains/chains/site/remove")
         yield

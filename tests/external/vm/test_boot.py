@@ -18,7 +18,6 @@ from tests.external.vm.kernels import install_kernels
 from tests.external.vm.network import HOST, HQ_HOST, WEB
 from tests.external.vm.site_chain import FIREWALL
 from tests.external.vm.waiting import wait_for, wait_for_value
-from tests.system.boxes.test_chains import deploy, submit
 from tests.system.upgrades.test_agents import ARCHIVE
 from tests.unit.compatibility.history import release_extract
 
@@ -165,7 +164,10 @@ def test_a_boot_with_a_failing_nft_leaves_the_site_closed_and_the_lan_can_log_in
         gateway.run("mv /usr/sbin/nft /usr/sbin/nft.real; ln -s /bin/false /usr/sbin/nft")
         try:
             gateway.reboot()
-            wait_for(lambda: "nft" in life.admin.role_states(GATEWAY)["wan.gateway"], "the portal names nft")
+            wait_for(
+                lambda: "nft" in life.admin.role_states(life.admin.device_id(GATEWAY))["wan.gateway"],
+                "the portal names nft",
+            )
             life.probes.pause()
             assert seen_as(life.network.host, WEB) == ""
             assert wait_for(lambda: seen_as(life.network.host, "10.11.1.1", SSH), "SSH").startswith("SSH-")
@@ -272,10 +274,10 @@ def test_a_fail_closed_chain_never_passes_its_denied_port(life):
     gateway, admin = life.gateway, life.admin
     install_kernels(life, "apps.chains.agent.fast.warming")
     life.install_numba()
-    submit(admin, "/chains/classifiers/add/", site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
+    admin.attach(site="lyon", name=GATEWAY, mode="routed", lan_interface="lan0")
     life.wait_working()
     wait_for(lambda: seen_as(life.network.host, WEB, OTHER_PORT), "the port is open without a chain")
-    deploy(admin, "site", GATEWAY, {"firewall": FIREWALL})
+    admin.deploy("site", GATEWAY, {"firewall": FIREWALL})
     life.probes.has_chain = True
     steps = {
         "a reboot": gateway.reboot,

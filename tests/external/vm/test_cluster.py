@@ -47,7 +47,7 @@ def test_a_cluster_keeps_its_quorum_with_the_gateways_member(branch: Branch, tmp
         assert int(limit) >> 30 == 8
 
         connection = tmp_path / "connection.json"
-        connection.write_bytes(admin.post(f"/api/v1/cluster/clients/{client['id']}/connection/", {})[1])
+        connection.write_text(json.dumps(admin.call(f"cluster/clients/{client['id']}/connection")))
         # On Debian 12 the gateway runs etcd 3.4, which loses the passwords that newer members replicate.
         for user in ("root", json.loads(connection.read_text())["user"]):
             said = branch.gateway.run(f"{LOG_IN} -d '{json.dumps({'name': user, 'password': ''})}'")

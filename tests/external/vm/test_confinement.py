@@ -10,7 +10,6 @@ from tests.external.vm.network import HOST, HQ_HOST
 from tests.external.vm.waiting import wait_for, wait_for_value
 from tests.support import prying_nfs
 from tests.support.confined import prying_manifest
-from tests.system.boxes.test_chains import deploy, submit
 
 AGENT, NFT = "/opt/nfvportal-agent", "/usr/sbin/nft"
 MANIFEST = "/etc/nfvportal/programs/prying.yaml"
@@ -46,14 +45,14 @@ def test_every_attempt_fails_and_traffic_continues(branch: Branch):
     with contextlib.ExitStack() as undo:
         install_prying(branch, undo)
         fields = {"site": "lyon", "name": GATEWAY, "mode": "routed", "lan_interface": "lan0"}
-        submit(admin, "/chains/classifiers/add/", **fields)
+        admin.attach(**fields)
         device = admin.row("inventory/devices", GATEWAY)["id"]
-        undo.callback(submit, admin, f"/chains/classifiers/{device}/remove/")
+        undo.callback(admin.detach, device)
         admin.wait_applied(GATEWAY)
         wait_for_value(statuses, ["confined"] * 2, "both types are confined")
         service = gateway.run(SERVICE_STATE)
 
-        deploy(admin, "pried", GATEWAY, {"declared": {"folder": AGENT, "nft": NFT}, "prying": {}})
+        admin.deploy("pried", GATEWAY, {"declared": {"folder": AGENT, "nft": NFT}, "prying": {}})
         undo.callback(admin.run_job, "chains/chains/pried/remove")
         assert wait_for(reports, "the NF reports")[0]["data"]["details"] == {"succeeded": []}
         assert json.loads(gateway.run("cat /tmp/nfv-program-*/succeeded")) == []

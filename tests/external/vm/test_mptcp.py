@@ -9,7 +9,6 @@ from tests.external.vm.kernels import install_kernels
 from tests.external.vm.network import HOST, HQ_HOST
 from tests.external.vm.traffic import download
 from tests.external.vm.waiting import PATIENCE_S, wait_for, wait_for_value
-from tests.system.boxes.test_chains import submit
 
 SECOND_ADDRESS = "10.11.2.10"
 
@@ -28,7 +27,7 @@ def watched(branch: Branch):
     branch.install_numba()
     with branch.roles_restored():
         fields = {"interface": "lan0", "sampling_ratio": "1", "is_enforcer": "on"}
-        submit(branch.admin, "/mptcp/sensors/add/", name=GATEWAY, site="lyon", **fields)
+        branch.admin.fill("/mptcp/sensors/add/", name=GATEWAY, site="lyon", **fields)
         branch.admin.wait_applied(GATEWAY)
         yield branch
     network.host.run(f"ip mptcp endpoint flush; ip address delete {SECOND_ADDRESS}/24 dev eth0")

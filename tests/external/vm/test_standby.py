@@ -46,7 +46,7 @@ def second_gateway(branch: Branch) -> Iterator[Namespace]:
     with branch.network.neighbour("second", SECOND_CABLES) as second:
         for number in (1, 2):
             second.run(f"ip route add default via 192.168.{number}.1 metric {number}00")
-        command = admin.add_site(f"{PAGE}change/", does="add", addresses=SHARED)
+        command = admin.add_device(f"{PAGE}change/", does="add", addresses=SHARED)
         try:
             admin.enrol_natively(second, command, branch.network.folder / SECOND)
             yield second

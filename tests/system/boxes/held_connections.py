@@ -4,9 +4,9 @@ import select
 import socket
 from contextlib import ExitStack, contextmanager
 
+from tests.bed.network import socket_of
 from tests.bed.traffic import repeating
 from tests.support.waiting import PATIENCE_S
-from tests.system.internet.observed import socket_of
 
 
 class HeldConnections:

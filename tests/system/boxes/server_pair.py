@@ -1,18 +1,16 @@
 """An attachment point with two chain servers on a fabric, and the faults that take a server away."""
 
 import contextlib
-import os
 import re
-import signal
-import sys
 from collections.abc import Iterator
-from html import unescape
 from typing import Any, Final
 
-from tests.bed.agents import TRAFFIC, SiteOperator, traffic, with_numba
-from tests.bed.network import PREFIX, inside, ip, run, shop_wire, unplugged, wire
-from tests.support.waiting import wait_until
-from tests.system.boxes.test_chains import BOX, enrol, on, submit
+from tests.bed.agents import Bed, with_numba
+from tests.bed.boxes import cable_box, enrol_box
+from tests.bed.faults import unplugged, without_management
+from tests.bed.network import add_machines, inside, ip, kill_all, on, wire
+from tests.bed.processes import run
+from tests.bed.traffic import traffic
 
 SITE: Final = "shop40"
 CLIENT, WEB, FABRIC = f"{SITE}-client", f"{SITE}-web", f"{SITE}-fabric"
@@ -23,75 +21,58 @@ ALLOWED, DENIED = "10.1.0.20", "10.1.0.21"
 class ServerPair:
     """Wires and enrols the devices."""
 
-    def __init__(self, operator: SiteOperator) -> None:
-        self.operator = operator
-        run("ip", "netns", "add", f"{PREFIX}{FABRIC}")
+    def __init__(self, bed: Bed) -> None:
+        self.bed, self.operator = bed, bed.operator
+        add_machines(FABRIC)
         ip(FABRIC, "link add br0 up type bridge")
-        for number, device in enumerate((SITE, *SERVERS), 40):
-            shop_wire(device, number)
+        for device in (SITE, *SERVERS):
+            cable_box(device)
             wire(device, "fabric", FABRIC, device)
             ip(FABRIC, f"link set {device} mtu 1600 master br0")
         on(WEB, f"ip address add {DENIED}/24 dev eth0")
-        operator.start(WEB, sys.executable, str(TRAFFIC), "echo")
-        enrol(operator, **BOX | {"site": SITE, "name": SITE, "runs_functions": ""})
+        bed.serve(WEB, "echo")
+        enrol_box(bed, SITE, runs_functions="")
         for server in SERVERS:
-            page = submit(operator, "/chains/servers/add/", site=SITE, name=server)
-            (command,) = re.findall(r'data-enrolment="[^"]+">([^<]+)<', page)
-            operator.join(server, unescape(command), *with_numba())
+            command = self.operator.add_device("/chains/servers/add/", site=SITE, name=server)
+            bed.enrol(server, command, *with_numba())
         self.wait_ready()
-
-    def _devices(self) -> dict[str, Any]:
-        rows = self.operator.browser.rows("/api/v1/inventory/devices/")
-        return {row["name"]: row for row in rows if row["name"] in (SITE, *SERVERS)}
 
     def wait_ready(self) -> None:
         """Wait until all three devices have applied their configuration."""
-
-        def is_ready(device: int) -> bool:
-            rows = self.operator.browser.get_json(f"/api/v1/inventory/devices/{device}/desired-states/")
-            return [row["apply_state"] for row in rows if row["role"].startswith("chains.")] == ["applied"]
-
-        ids = [row["id"] for row in self._devices().values()]
-        wait_until(lambda: all(map(is_ready, ids)), "the devices are ready", every_s=0.3, within_s=300)
+        self.operator.wait_applied(SITE, "chains.classifier")
+        for server in SERVERS:
+            self.operator.wait_applied(server, "chains.server")
 
     def deploy(self, name: str, nfs: dict[str, Any]) -> None:
         """Deploy a chain with failover; ``nfs`` maps types to their parameters."""
         rows = [{"name": kind.replace("_", "-"), "type": kind, "params": nfs[kind]} for kind in nfs]
         body = {"name": name, "attachment": SITE, "rate_pps": 200, "fails_over": True, "replan": "off"}
-        self.operator.post("/api/v1/chains/chains/", {**body, "nfs": rows})
-        plan = self.operator.run_job(f"chains/chains/{name}/plan")["plan"]
-        self.operator.run_job(f"chains/plans/{plan}/apply")
+        self.operator.post("chains/chains/", {**body, "nfs": rows})
+        self.operator.apply(name)
 
     def server_of(self, chain: str) -> str:
         """Return the one server that runs a chain."""
-        (server,) = self.operator.browser.get_json(f"/api/v1/chains/chains/{chain}/")["deployment"]["servers"]
+        (server,) = self.operator.get(f"chains/chains/{chain}/")["deployment"]["servers"]
         return str(server)
 
     def remove(self) -> None:
-        """Take the roles from the devices, so that later tests do not plan with them."""
+        """Take the roles from the devices."""
         for server in SERVERS:
             self.operator.change("inventory/devices", {"name": server}, roles=[])
-        submit(self.operator, f"/chains/classifiers/{self._devices()[SITE]['id']}/remove/")
+        self.operator.detach(self.operator.device_id(SITE))
 
     @contextlib.contextmanager
     def killed(self, server: str) -> Iterator[None]:
         """Kill all processes of a server, and start its agent again afterwards."""
-        pids = [int(pid) for pid in run("ip", "netns", "pids", f"{PREFIX}{server}").split()]
-        for pid in pids:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+        kill_all(server)
         yield
-        self.operator.agent_start(self._devices()[server])
+        self.bed.start_agent(server)
 
     @contextlib.contextmanager
     def cut_off(self, server: str) -> Iterator[None]:
         """Pull all cables of a server. As after a power cut, its connection to the portal is not closed."""
-        run("ip", "link", "set", f"nfv{server}", "down")
-        try:
-            with self.fabric_unplugged(server):
-                yield
-        finally:
-            run("ip", "link", "set", f"nfv{server}", "up")
+        with without_management(server), self.fabric_unplugged(server):
+            yield
 
     def fabric_unplugged(self, server: str) -> contextlib.AbstractContextManager[None]:
         """Pull only the fabric cable of a server."""

@@ -1,23 +1,23 @@
 """A chain moves between two servers with real agents, and passes nothing uninspected meanwhile."""
 
-from tests.bed.agents import wait_answered
+from tests.bed.traffic import wait_answered
 from tests.support.waiting import wait_until
 from tests.system.boxes.server_pair import ALLOWED, CLIENT, DENIED, ServerPair, received_count, sending
 
 NFS = {"firewall": {"default": "allow", "rules": [{"action": "deny", "dst": f"{DENIED}/32"}]}, "monitor": {}}
 
 
-def test_a_chain_fails_over_without_passing_denied_traffic(operator):
-    pair = ServerPair(operator)
+def test_a_chain_fails_over_without_passing_denied_traffic(bed, operator):
+    pair = ServerPair(bed)
 
     def failovers():
-        return [row["data"] for row in operator.browser.rows("/api/v1/events/?type=chains.failed_over")]
+        return [row["data"] for row in operator.rows("events/?type=chains.failed_over")]
 
     def running_nfs(server):
         query = (
             f"SELECT data FROM events_event WHERE type = 'chains.server.state' AND device_name = '{server}'"
         )
-        return operator.portal.ask(f"{query} ORDER BY id DESC LIMIT 1")[0][0]["nfs"]
+        return bed.portal.ask(f"{query} ORDER BY id DESC LIMIT 1")[0][0]["nfs"]
 
     with sending(DENIED):
         wait_until(lambda: received_count(DENIED), "the traffic passes without a chain")

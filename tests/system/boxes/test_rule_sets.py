@@ -12,13 +12,12 @@ from pathlib import Path
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
-from nfvportal.linux.syscalls import inside_network
-from tests.bed.network import PREFIX, shop_wire, unplugged
+from tests.bed.boxes import cable_box, enrol_box
+from tests.bed.faults import unplugged
+from tests.bed.network import Host
 from tests.support.examples import repetitions
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import wait_until
-from tests.system.boxes.test_chains import BOX, enrol, submit, wait_ready
-from tests.system.sites.test_nf_packages import restart_agent, rows_with
 
 NAME, WEB = "shop31", ("10.1.0.20", 7000)
 COUNT, INVALID = repetitions(3000, long=45_000), 100
@@ -42,12 +41,11 @@ def upload(operator, marker):
     body = encode_multipart(BOUNDARY, {"rule_set": "public", "file": file})
     status, headers, response = operator.browser.request("POST", path, body, MULTIPART_CONTENT)
     assert status == 202, response
-    return operator.job_result(headers, path)
+    return operator.finish(Path(headers["location"]).name)
 
 
 def socket_on(host, kind=socket.SOCK_STREAM):
-    with open(f"/run/netns/{PREFIX}{NAME}-{host}") as network, inside_network(network.fileno()):  # noqa: PTH123
-        made = socket.socket(socket.AF_INET, kind)
+    made = Host(f"{NAME}-{host}").socket(kind)
     made.settimeout(60)
     return made
 
@@ -96,10 +94,10 @@ def transfer():
 
 
 @contextlib.contextmanager
-def measured(step, operator):
+def measured(step, bed):
     started_s = time.monotonic()
     yield
-    (directory,) = operator._folder.glob(f"{NAME}/state/chains.server/programs/*")
+    (directory,) = bed.agent_folder(NAME).glob("state/chains.server/programs/*")
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             if (process / "cwd").resolve() == directory.resolve():
@@ -109,36 +107,34 @@ def measured(step, operator):
 
 
 @needs_suricata
-def test_a_rule_set_with_invalid_rules_is_deployed_updated_and_survives_a_restart(operator):
-    shop_wire(NAME, 31)
-    enrol(operator, **BOX | {"site": NAME, "name": NAME})
-    device = wait_ready(operator, NAME)
-    operator.post("/api/v1/chains/rule-sets/", {"name": "public", "pause_s": 0})
+def test_a_rule_set_with_invalid_rules_is_deployed_updated_and_survives_a_restart(bed, operator):
+    cable_box(NAME)
+    enrol_box(bed, NAME)
+    device = operator.wait_attached(NAME)
+    operator.post("chains/rule-sets/", {"name": "public", "pause_s": 0})
     upload(operator, "OLD")
     nf = {"name": "ips", "type": "suricata_ips", "params": {"rule_sets": ["public"]}}
-    operator.post(
-        "/api/v1/chains/chains/", {"name": "public", "attachment": NAME, "rate_pps": 500, "nfs": [nf]}
-    )
+    operator.post("chains/chains/", {"name": "public", "attachment": NAME, "rate_pps": 500, "nfs": [nf]})
     plan = operator.run_job("chains/chains/public/plan")["plan"]
-    with measured("first deployment", operator):
+    with measured("first deployment", bed):
         operator.run_job(f"chains/plans/{plan}/apply")
     assert wait_until(lambda: passing("OLD", "NEW"), "traffic passes") == {"NEW"}
-    rows_with(operator, "alarms/", f"skipped {INVALID} of {COUNT:,} rules. The first: unknown rule keyword")
+    operator.wait_rows("alarms/", f"skipped {INVALID} of {COUNT:,} rules. The first: unknown rule keyword")
 
-    with transfer(), measured("update", operator):
+    with transfer(), measured("update", bed):
         assert upload(operator, "NEW")["updated"] == 1
     assert wait_until(lambda: passing("OLD", "NEW"), "traffic passes") == {"OLD"}
 
     # The agent is stopped with a desired state that it cannot apply, and starts without the portal.
-    with unplugged(NAME, "mgmt"), measured("agent restart", operator):
-        desired = operator._folder / NAME / "state/desired.json"
+    with unplugged(NAME, "mgmt"), measured("agent restart", bed):
+        desired = bed.agent_folder(NAME) / "state/desired.json"
         desired.write_text(re.sub("@[0-9a-f]{64}", "@" + "0" * 64, desired.read_text()))
-        restart_agent(operator, NAME)
+        bed.restart_with_nfs(NAME)
         assert wait_until(lambda: passing("OLD", "NEW"), "traffic passes again", within_s=300) == {"OLD"}
-    (log,) = operator._folder.glob(f"{NAME}/state/chains.server/programs/public.ips-*/eve.json")
+    (log,) = bed.agent_folder(NAME).glob("state/chains.server/programs/public.ips-*/eve.json")
     assert json.loads(log.read_text().splitlines()[0])["alert"]["signature"] == "marker"
 
-    wait_ready(operator, NAME)
+    operator.wait_attached(NAME)
     operator.run_job("chains/chains/public/remove")
-    submit(operator, f"/chains/classifiers/{device}/remove/")
+    operator.detach(device)
     wait_until(lambda: not log.exists(), "the server deletes its files")

@@ -3,46 +3,44 @@
 import os
 import random
 
-from tests.bed.network import PREFIX, run, shop_wire
+from tests.bed.boxes import cable_box, enrol_box
+from tests.bed.faults import without_management
+from tests.bed.network import MACHINES, on
 from tests.support.examples import repetitions
 from tests.support.split_marker import PARAMS, Hosts, needs_suricata
 from tests.support.waiting import wait_until
-from tests.system.boxes.test_chains import BOX, enrol, on, submit, wait_ready
 
 NAME, COUNT = "shop30", repetitions(4, long=50)
 
 
 @needs_suricata
-def test_split_markers_are_blocked_with_and_without_the_portal(operator):
-    shop_wire(NAME, 30)
+def test_split_markers_are_blocked_with_and_without_the_portal(bed, operator):
+    cable_box(NAME)
     on(f"{NAME}-client", "ip address add 10.1.0.11/24 dev eth0")
-    enrol(operator, **BOX | {"site": NAME, "name": NAME})
-    device = wait_ready(operator, NAME)
+    enrol_box(bed, NAME)
+    device = operator.wait_attached(NAME)
     nf = {
         "name": "suricata",
         "type": "suricata_ips",
         "params": PARAMS["suricata_ips"],
         "is_mptcp_aware": True,
     }
-    operator.post("/api/v1/chains/chains/", {"name": "ips", "attachment": NAME, "rate_pps": 500, "nfs": [nf]})
-    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/ips/plan')['plan']}/apply")
+    operator.post("chains/chains/", {"name": "ips", "attachment": NAME, "rate_pps": 500, "nfs": [nf]})
+    operator.apply("ips")
 
-    networks = [os.open(f"/run/netns/{PREFIX}{NAME}-{host}", os.O_RDONLY) for host in ("client", "web")]
+    networks = [os.open(MACHINES / f"{NAME}-{host}", os.O_RDONLY) for host in ("client", "web")]
     with Hosts(*networks, ("10.1.0.10", "10.1.0.11"), "10.1.0.20", random.Random(1)) as hosts:
         for network in networks:
             hosts.callback(os.close, network)
         hosts.check_blocking(COUNT)
-        run("ip", "link", "set", f"nfv{NAME}", "down")
-        hosts.check_blocking(COUNT)
-        run("ip", "link", "set", f"nfv{NAME}", "up")
+        with without_management(NAME):
+            hosts.check_blocking(COUNT)
 
     blocks = "SELECT count(*) FROM events_event WHERE type = 'chains.connection_blocked'"
-    wait_until(
-        lambda: operator.portal.ask(blocks) == [(2 * COUNT,)], "the portal has every block", every_s=0.3
-    )
+    wait_until(lambda: bed.portal.ask(blocks) == [(2 * COUNT,)], "the portal has every block", every_s=0.3)
     alarms = "SELECT words FROM alarms_alarm WHERE kind = 'chains.signature_matched'"
-    ((message,),) = wait_until(lambda: operator.portal.ask(alarms), "the alarm opens", every_s=0.3)
+    ((message,),) = wait_until(lambda: bed.portal.ask(alarms), "the alarm opens", every_s=0.3)
     assert all(part in message for part in ("9000001", "10.1.0.10:", "10.1.0.11:"))
-    wait_ready(operator, NAME)
+    operator.wait_attached(NAME)
     operator.run_job("chains/chains/ips/remove")
-    submit(operator, f"/chains/classifiers/{device}/remove/")
+    operator.detach(device)

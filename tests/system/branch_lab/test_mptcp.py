@@ -1,48 +1,26 @@
 """The whole portal over the lab's branch: 1 % of the packets, compared with the sockets; a verdict and its end."""
 
-import json
 import re
 import time
-import urllib.request
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from tests.bed.portal import WholePortal, whole_portal
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.bed.portal import WholePortal
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timed]
 HOST, SERVER = "branch-host", "10.2.0.10"
-TOKEN = """
-from django.contrib.auth.models import User
-from nfvportal.accounts.services import api_token_create
-print("token", api_token_create(user=User.objects.get(username="admin"), name="lab", days=1, can_write=True)[1])
-"""
 Answer = dict[str, Any]
 
 
 class Asker:
-    """A program that asks the portal by REST, and the lab what is really there."""
+    """Compares the portal's connections with the kernel's sockets."""
 
     def __init__(self, portal: WholePortal) -> None:
-        self._url = portal.url.rstrip("/")
-        found = re.search(r"token (\S+)", portal.manage("shell", "--command", TOKEN))
-        assert found
-        self._token = found[1]
+        self.operator = portal.operator
         self.lab = portal.lab()
         self.compared: Answer = {}
-
-    def ask(self, path: str, body: Answer | None = None) -> Answer:
-        """Return the answer of an address below ``/api/v1/mptcp/``."""
-        request = urllib.request.Request(
-            f"{self._url}/api/v1/mptcp/{path}",
-            data=None if body is None else json.dumps(body).encode(),
-            headers={"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"},
-        )
-        with urllib.request.urlopen(request, timeout=PATIENCE_S) as answer:
-            got: Answer = json.loads(answer.read())
-        return got
 
     def sockets(self, port: int) -> set[tuple[str, int]]:
         """Return the host's ends of the subflows to a port of the server, as the kernel lists them."""
@@ -62,8 +40,10 @@ class Asker:
         self.compared = {"sockets": sorted(wanted), "portal": []}
         if len(wanted) < 3:
             return None
-        for row in self.ask("connections/?min_subflows=2&domain=branch&page_size=200")["results"]:
-            detail = self.ask(f"connections/{row['id']}/")
+        for row in self.operator.get("mptcp/connections/?min_subflows=2&domain=branch&page_size=200")[
+            "results"
+        ]:
+            detail = self.operator.get(f"mptcp/connections/{row['id']}/")
             live = [flow for flow in detail["subflows"] if flow["state"] != "closed"]
             ends = {(flow["a"], flow["a_port"]) for flow in live}
             if ends == wanted and all((flow["b"], flow["b_port"]) == (SERVER, port) for flow in live):
@@ -84,10 +64,9 @@ class Asker:
         return sum(int(number) for number in re.findall(r"bytes_received:(\d+)", str(result["stdout"])))
 
 
-@pytest.fixture(scope="module")
-def asker() -> Iterator[Asker]:
-    with whole_portal() as portal:
-        yield Asker(portal)
+@pytest.fixture
+def asker(portal: WholePortal) -> Asker:
+    return Asker(portal)
 
 
 def test_sampled_connection_has_the_subflows_of_the_sockets(asker: Asker) -> None:
@@ -97,7 +76,7 @@ def test_sampled_connection_has_the_subflows_of_the_sockets(asker: Asker) -> Non
     assert detail["confidence"] > 0.99
     assert {flow["seen_by"][0] for flow in detail["subflows"]} == {"gw-a:lan0"}
     address, number = sorted(asker.sockets(5001))[0]
-    answer = asker.ask(f"lookup/?src={address}&src_port={number}&dst={SERVER}&dst_port=5001")
+    answer = asker.operator.get(f"mptcp/lookup/?src={address}&src_port={number}&dst={SERVER}&dst_port=5001")
     assert answer["connection"]["id"] == detail["id"]
     assert len(answer["siblings"]) >= 2
 
@@ -110,7 +89,7 @@ def test_verdict_stops_the_connection_no_other_and_is_undone(asker: Asker) -> No
         "expires_in_s": 600,
         "force": not detail["is_blockable"],
     }
-    verdict = asker.ask("verdicts/", body)
+    verdict = asker.operator.post("mptcp/verdicts/", body)
 
     def grows(port: int) -> bool:
         before = asker.received_bytes(port)
@@ -120,5 +99,5 @@ def test_verdict_stops_the_connection_no_other_and_is_undone(asker: Asker) -> No
     wait_until(lambda: not grows(5001), "nothing more arrives on the blocked connection")
     wait_until(lambda: grows(5002), "the other connection goes on")
     assert not grows(5001)
-    asker.ask(f"verdicts/{verdict['id']}/undo/", {"reason": "enough"})
+    asker.operator.post(f"mptcp/verdicts/{verdict['id']}/undo/", {"reason": "enough"})
     wait_until(lambda: grows(5001), "traffic flows again")

@@ -3,7 +3,6 @@
 import os
 import signal
 import sys
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -32,16 +31,6 @@ CHOOSE_DURING_AN_UPDATE = """select => {
     select.dispatchEvent(new Event("change", {bubbles: true}));
     select.value = "never";
 }"""
-
-
-@pytest.fixture
-def lab(portal: WholePortal) -> Iterator[LabClient]:
-    """The portal's lab, with every fault cleared after the test."""
-    client = portal.lab()
-    yield client
-    for link in client.status()["links"]:
-        if link["fault"] is not None:
-            client.clear(link["name"])
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from nfvportal.lab.client import LabClient
+from tests.bed.client import Operator
 from tests.bed.pages import WatchedPage
 from tests.bed.portal import WholePortal
-from tests.support.chain_operator import ChainOperator
 from tests.system.pages.chain_editor import call
 from tests.system.pages.looks import assert_all_looks
 
@@ -29,21 +29,21 @@ for text in sys.argv[2:]:
 
 
 @pytest.fixture
-def operator(portal: WholePortal, admin_page: Page) -> Iterator[ChainOperator]:
+def operator(portal: WholePortal, admin_page: Page) -> Iterator[Operator]:
     """The operator of a live chain ``alerting``."""
-    made = ChainOperator(portal)
+    made = portal.operator
     body = {"name": "alerting", "nfs": NFS, "rate_pps": 100, "replan": "off", "match": {"proto": "udp"}}
-    made.send("POST", "chains/", body, status=201)
-    made.finish(made.start(f"plans/{made.plan('alerting')['id']}/apply/"))
+    made.send("POST", "chains/chains/", body, status=201)
+    made.apply("alerting")
     yield made
     admin_page.close()
-    if (made.get("chains/alerting/")["deployment"] or {}).get("is_active"):
-        made.finish(made.start("chains/alerting/remove/"))
+    if (made.get("chains/chains/alerting/")["deployment"] or {}).get("is_active"):
+        made.run_job("chains/chains/alerting/remove/")
     call(admin_page, "DELETE", "chains/alerting/", headers={"If-Match": "*"})
 
 
 def test_alerts_of_both_directions_appear_live(
-    operator: ChainOperator, lab: LabClient, admin_page: Page, watched: WatchedPage
+    operator: Operator, lab: LabClient, admin_page: Page, watched: WatchedPage
 ) -> None:
     def send(node: str, target: str, *texts: str) -> None:
         assert lab.exec(node, [sys.executable, "-c", SEND, target, *texts])["exit_code"] == 0
@@ -69,9 +69,9 @@ def test_alerts_of_both_directions_appear_live(
 
     send("dc-generator", SINK, *["suspicious"] * 100, "evil")
     expect(rows.filter(has_text="exploit")).to_have_count(2)
-    operator.finish(operator.start("chains/alerting/remove/"))  # reports the suppressed alerts at once
+    operator.run_job("chains/chains/alerting/remove/")  # reports the suppressed alerts at once
     expect(rows.filter(has_text="suppressed by the rate limit").first).to_be_visible()
-    listed = operator.get("chains/alerting/alerts/?page_size=200")["results"]
+    listed = operator.get("chains/chains/alerting/alerts/?page_size=200")["results"]
     assert sum(row["suppressed_count"] for row in listed) > 0
 
     admin_page.emulate_media(reduced_motion="reduce")

@@ -11,10 +11,9 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from nfvportal.lab.client import LabClient
-from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.pages import USER_PASSWORD, WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
 from tests.system.pages.chain_editor import DRAWN, call, drawn
-from tests.system.pages.conftest import USER_PASSWORD
 from tests.system.pages.looks import assert_fits_and_reads
 
 SETTINGS = {

@@ -4,8 +4,6 @@ Traffic flows all the time; a worker is killed in the middle of a change. No pac
 """
 
 import json
-import os
-import signal
 import sys
 import threading
 from collections.abc import Iterator
@@ -15,8 +13,8 @@ from typing import Any
 import pytest
 
 from nfvportal.lab.client import LabClient
+from tests.bed.client import Operator
 from tests.bed.portal import WholePortal
-from tests.support.chain_operator import ChainOperator
 from tests.support.rack import nf_pids
 from tests.support.waiting import wait_until
 
@@ -59,11 +57,6 @@ BODY = {
 }
 
 
-@pytest.fixture(scope="module")
-def operator(portal: WholePortal, lab: LabClient) -> ChainOperator:
-    return ChainOperator(portal)
-
-
 class Traffic:
     """Numbered packets from generator to sink, each in a thread that waits for the lab's answer."""
 
@@ -103,38 +96,36 @@ def traffic(lab: LabClient, tmp_path: Path) -> Iterator[Traffic]:
     running.stop()
 
 
-def _measured(operator: ChainOperator, epoch: int, name: str = "drawn") -> Any:
+def _measured(operator: Operator, epoch: int, name: str = "drawn") -> Any:
     """Return the newest second of an epoch once packets came out of it."""
-    newest = operator.get(f"chains/{name}/latency/")["newest"]
+    newest = operator.get(f"chains/chains/{name}/latency/")["newest"]
     return newest if newest and newest["epoch"] == epoch and newest["latency_us_p50"] else None
 
 
-def _counting(operator: ChainOperator) -> set[str]:
+def _counting(operator: Operator) -> set[str]:
     """Return the network functions that have counted packets."""
-    hops = operator.get("chains/drawn/hops/")["hops"]
+    hops = operator.get("chains/chains/drawn/hops/")["hops"]
     return {hop["nf"] for hop in hops if hop["kind"] == "nf" and hop["in"]}
 
 
-def _kill_worker_while_applying(portal: WholePortal, operator: ChainOperator) -> None:
+def _kill_worker_while_applying(portal: WholePortal, operator: Operator) -> None:
     """Kill the worker as soon as a deployment began, and wait for the supervisor's next one."""
     wait_until(lambda: _open_deployment(operator), "the deployment begins", every_s=0.01)
-    pid = int(portal.instance()["pids"]["worker-engine"])
-    os.kill(pid, signal.SIGKILL)
-    wait_until(lambda: portal.instance()["pids"]["worker-engine"] not in (0, pid), "the worker is back")
+    portal.wait_replaced("worker-engine", portal.kill("worker-engine"))
 
 
-def _open_deployment(operator: ChainOperator) -> bool:
-    rows = operator.get("deployments/?chain=drawn")["results"]
+def _open_deployment(operator: Operator) -> bool:
+    rows = operator.get("chains/deployments/?chain=drawn")["results"]
     return bool(rows) and rows[0]["epoch"] == 2
 
 
 def test_chain_from_drawing_to_removal_under_traffic(
-    portal: WholePortal, operator: ChainOperator, traffic: Traffic
+    portal: WholePortal, operator: Operator, traffic: Traffic
 ) -> None:
-    operator.send("POST", "chains/", BODY, status=201)
+    operator.send("POST", "chains/chains/", BODY, status=201)
     plan = operator.plan("drawn")
     assert (plan["kind"], plan["obligations"] != []) == ("plan", True)
-    first = operator.finish(operator.start(f"plans/{plan['id']}/apply/"))
+    first = operator.run_job(f"chains/plans/{plan['id']}/apply/")
     assert (first["epoch"], first["lost"]) == (1, 0)
 
     newest = wait_until(lambda: _measured(operator, 1), "latencies are measured")
@@ -142,24 +133,24 @@ def test_chain_from_drawing_to_removal_under_traffic(
     # Servers tell in their own second, which may come after the classifier's.
     everyone = {"drawn/monitor", "drawn/ids", "drawn/dpi", "drawn/marking"}
     wait_until(lambda: _counting(operator) == everyone, "every function counts packets")
-    trace = operator.finish(operator.start("chains/drawn/trace/"))
+    trace = operator.run_job("chains/chains/drawn/trace/")
     assert {hop["nf"] for hop in trace["hops"] if hop["nf"]} == {"monitor", "ids", "dpi", "marking"}
     assert {hop["fate"] for hop in trace["hops"]} == {"passed"}
 
     again = operator.plan("drawn")  # with constants and times as they were measured by now
-    job = operator.start(f"plans/{again['id']}/apply/")
+    job = operator.start_job(f"chains/plans/{again['id']}/apply/")
     _kill_worker_while_applying(portal, operator)
     second = operator.finish(job)
     assert second["epoch"] == 2
     wait_until(lambda: _measured(operator, 2), "the second epoch carries packets")
-    rolled_back = operator.finish(operator.start("chains/drawn/rollback/"))
+    rolled_back = operator.run_job("chains/chains/drawn/rollback/")
     assert (rolled_back["epoch"], rolled_back["plan"]) == (3, plan["id"])
     wait_until(lambda: _measured(operator, 3), "the third epoch carries packets")
-    operator.finish(operator.start("chains/drawn/remove/"))
+    operator.run_job("chains/chains/drawn/remove/")
 
-    statuses = [row["status"] for row in operator.get("deployments/?chain=drawn")["results"]]
+    statuses = [row["status"] for row in operator.get("chains/deployments/?chain=drawn")["results"]]
     assert statuses == ["removed", "superseded", "superseded"]
-    assert operator.browser.get_json("/api/v1/alarms/?kind=chains.undeclared_write")["results"] == []
+    assert operator.get("alarms/?kind=chains.undeclared_write")["results"] == []
     sent, numbers = traffic.end()
     assert len(numbers) > 300
     assert numbers == sorted(set(numbers)), "packets came twice or out of order"
@@ -167,25 +158,25 @@ def test_chain_from_drawing_to_removal_under_traffic(
     assert sent - len(numbers) <= numbers[0], "packets were lost between the first and the last"
 
 
-def test_the_first_plan_knows_how_fast_compiled_functions_are(operator: ChainOperator) -> None:
+def test_the_first_plan_knows_how_fast_compiled_functions_are(operator: Operator) -> None:
     nfs = [{"name": "firewall", "type": "firewall"}, {"name": "monitor", "type": "monitor"}]
     body = {"name": "fast", "rate_pps": 150_000, "packet_bytes": 64, "nfs": nfs}
-    operator.send("POST", "chains/", body, status=201)
+    operator.send("POST", "chains/chains/", body, status=201)
     assert operator.plan("fast")["kind"] == "plan"
 
 
-def _silent(operator: ChainOperator) -> list[str]:
+def _silent(operator: Operator) -> list[str]:
     """Return what open alarms say of functions that answer nothing."""
-    rows = operator.browser.get_json("/api/v1/alarms/?kind=chains.function_silent&state=open")["results"]
+    rows = operator.get("alarms/?kind=chains.function_silent&state=open")["results"]
     return [row["words"] for row in rows]
 
 
 @pytest.mark.usefixtures("traffic")
-def test_a_stopped_function_is_named_until_it_goes_on(operator: ChainOperator, lab: LabClient) -> None:
-    operator.send("POST", "chains/", {**BODY, "name": "stopped"}, status=201)
-    epoch = operator.finish(operator.start(f"plans/{operator.plan('stopped')['id']}/apply/"))["epoch"]
+def test_a_stopped_function_is_named_until_it_goes_on(operator: Operator, lab: LabClient) -> None:
+    operator.send("POST", "chains/chains/", {**BODY, "name": "stopped"}, status=201)
+    epoch = operator.apply("stopped")["epoch"]
     wait_until(lambda: _measured(operator, epoch, "stopped"), "packets take the chain")
-    device = operator.get("deployments/?chain=stopped")["results"][0]["servers"][0]
+    device = operator.get("chains/deployments/?chain=stopped")["results"][0]["servers"][0]
     workers = nf_pids(lab, device)
     lab.exec(device, ["kill", "-STOP", *workers])
     try:
@@ -194,4 +185,4 @@ def test_a_stopped_function_is_named_until_it_goes_on(operator: ChainOperator, l
     finally:
         lab.exec(device, ["kill", "-CONT", *workers])
     wait_until(lambda: not _silent(operator), "the alarm closes")
-    operator.finish(operator.start("chains/stopped/remove/"))
+    operator.run_job("chains/chains/stopped/remove/")

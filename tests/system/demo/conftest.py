@@ -8,11 +8,6 @@ from tests.support.live_demo import LIVE, live_apps
 from tests.support.waiting import wait_until
 
 
-def pytest_itemcollected(item):
-    for mark in ("smoke", "lab", "timed"):
-        item.add_marker(mark)
-
-
 @pytest.fixture(scope="package")
 def portal():
     with whole_portal("--topology", PortalOptions().topology) as running:

@@ -6,7 +6,6 @@ import re
 import subprocess
 import sys
 from pathlib import Path
-from urllib.parse import urlencode
 
 import pytest
 from markdown_it import MarkdownIt
@@ -15,7 +14,6 @@ from playwright.sync_api import expect
 from apps.chains.seeds import HYBRID, SURICATAS
 from apps.chains.services.split_demo import has_suricata
 from nfvportal.manual.pages import DOCS_DIR
-from nfvportal.supervise.check import RoundTrip
 from tests.bed.pages import watched_page
 from tests.bed.portal import WholePortal
 from tests.support.chromium import MISSING, chromium, chromium_path
@@ -48,9 +46,9 @@ def test_the_overview_shows_every_app_in_a_browser(portal):
 
 
 def test_one_button_shows_the_split_signature(portal: WholePortal) -> None:
-    trip = RoundTrip(portal.url, portal.password)
-    trip.login()
-    trip.browser.request("POST", "/chains/demo/split-signature/", b"", "application/x-www-form-urlencoded")
+    portal.operator.browser.request(
+        "POST", "/chains/demo/split-signature/", b"", "application/x-www-form-urlencoded"
+    )
     job = "SELECT error, result FROM jobs_job WHERE kind = 'chains.split_demo' AND finished_at IS NOT NULL"
     ((error, result),) = wait_until(lambda: portal.ask(job), "the job ends", every_s=0.5)
     assert not error
@@ -66,16 +64,7 @@ def test_one_button_shows_the_split_signature(portal: WholePortal) -> None:
 
 
 def test_the_demo_has_a_slice_and_the_tour_adds_one_with_a_chain(portal: WholePortal) -> None:
-    trip = RoundTrip(portal.url, portal.password)
-    trip.login()
-
-    def submit(path: str, **fields: object) -> None:
-        status, _, page = trip.browser.request(
-            "POST", path, urlencode(fields).encode(), "application/x-www-form-urlencoded"
-        )
-        assert status == 302, page.decode()
-
-    submit(
+    portal.operator.submit(
         "/slices/add/", action="save", name="cameras", source="branch", destination="hq", protocol="udp",
         destination_prefix="10.2.0.200", destination_ports=6000, guaranteed_bps="5 Mbit/s", functions="monitor",
         priority=100, latency_percentile=95, packet_bytes=1200, source_prefix="10.1.1.0/24",
@@ -86,7 +75,7 @@ def test_the_demo_has_a_slice_and_the_tour_adds_one_with_a_chain(portal: WholePo
         "both slices are delivered",
         every_s=0.5,
     )
-    submit("/slices/cameras/edit/", action="delete")
+    portal.operator.submit("/slices/cameras/edit/", action="delete")
     chain = "SELECT 1 FROM chains_chain WHERE name = 'slice-cameras'"
     wait_until(lambda: not portal.ask(chain), "its chain is removed", every_s=0.5)
 
@@ -126,13 +115,11 @@ def test_the_commands_of_the_tour(portal: WholePortal) -> None:
 
 
 def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
-    trip = RoundTrip(portal.url, portal.password)
-    trip.login()
     # The tour has just requested full traffic.
-    trip.browser.request("POST", "/api/v1/lab/traffic/", b'{"duration_s": 0}', "application/json")
+    portal.operator.browser.request("POST", "/api/v1/lab/traffic/", b'{"duration_s": 0}', "application/json")
     wait_until(lambda: 0 < chains_pps(portal.ask) < HEAVY_PPS, "the chains are quiet", every_s=0.5)
     wait_until(lambda: 0 < wan_bps(portal.ask) < HEAVY_BPS, "the WAN is quiet", every_s=0.5)
-    with trip.browser.live() as stream:
+    with portal.operator.browser.live() as stream:
         # The lab has priority: on a slow machine, the portal drops fast samples under full WAN traffic. So that comes
         # last.
         stream.send(json.dumps({"subscribe": ["chain:inspection"]}))

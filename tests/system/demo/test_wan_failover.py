@@ -6,7 +6,7 @@ On a busy machine 30 ms without CPU time is a failover too, so the test follows 
 from typing import Any
 
 from nfvportal.agent.desired import DesiredStore
-from tests.bed.branch_lab import Operator
+from tests.bed.branch_lab import BranchLab
 from tests.device.wan.agent.branch import GATEWAYS, Branch, Pings
 from tests.support.waiting import wait_until
 
@@ -22,11 +22,11 @@ for pair in SitePair.objects.all():
 """
 
 
-def applied_settings(operator: Operator, gateway: str) -> dict[str, Any]:
+def applied_settings(site: BranchLab, gateway: str) -> dict[str, Any]:
     """Return the detection settings in the agent's own copy of its configuration; empty until it has applied them."""
-    desired = DesiredStore(operator.portal.paths.agents / gateway / "desired.json").load().get("wan.gateway")
-    (device,) = [row for row in operator.rows("/api/v1/inventory/devices/") if row["name"] == gateway]
-    reports = operator.rows(f"/api/v1/inventory/devices/{device['id']}/desired-states/")
+    desired = DesiredStore(site.portal.paths.agents / gateway / "desired.json").load().get("wan.gateway")
+    (device,) = [row for row in site.rows("/api/v1/inventory/devices/") if row["name"] == gateway]
+    reports = site.rows(f"/api/v1/inventory/devices/{device['id']}/desired-states/")
     applied = {(row["role"], row["revision"]) for row in reports if row["word"] == "applied"}
     if desired is None or desired.spec is None or ("wan.gateway", desired.revision) not in applied:
         return {}
@@ -39,20 +39,19 @@ def applied_settings(operator: Operator, gateway: str) -> dict[str, Any]:
 
 
 def test_a_cut_link_fails_over_with_the_shipped_defaults(portal) -> None:
-    operator = Operator(portal, portal.lab())
-    operator.log_in()
+    site = BranchLab(portal)
     portal.manage("shell", "--command", SHIPPED_DETECTION)
     shipped = {"interval_ms": 10, "multiplier": 3, "hold_max_s": 60}
     wait_until(
-        lambda: all(applied_settings(operator, gateway) == shipped for gateway in GATEWAYS),
+        lambda: all(applied_settings(site, gateway) == shipped for gateway in GATEWAYS),
         f"both gateways run with {shipped}",
         every_s=0.2,
     )
-    operator.wait_settled()
-    branch = Branch(operator.lab, operator.portal.paths.agents)
+    site.wait_settled()
+    branch = Branch(site.lab, site.portal.paths.agents)
     link = branch.link_of(SUBNET)
 
-    operator.lab.fault(link, "blackhole")
+    site.lab.fault(link, "blackhole")
 
     wait_until(
         lambda: all(branch.link_of(SUBNET, gateway) != link for gateway in GATEWAYS),
@@ -62,16 +61,16 @@ def test_a_cut_link_fails_over_with_the_shipped_defaults(portal) -> None:
     assert echoed, "the subnet reaches the headquarters while the link is cut"
 
     def open_failovers() -> list[dict[str, Any]]:
-        rows = operator.failovers(link)
+        rows = site.failovers(link)
         return [row for row in rows if row["restored_at_s"] is None and len(row["reported_by"]) == 2]
 
     (failover,) = wait_until(open_failovers, "both gateways report the failover", every_s=0.2)
     assert sorted(failover["reported_by"]) == list(GATEWAYS)
 
-    operator.lab.clear(link)
+    site.lab.clear(link)
 
     wait_until(
-        lambda: any(row["id"] == failover["id"] and row["restored_at_s"] for row in operator.failovers(link)),
+        lambda: any(row["id"] == failover["id"] and row["restored_at_s"] for row in site.failovers(link)),
         "the portal records the restoration",
         every_s=0.2,
     )

@@ -1,12 +1,13 @@
 """Switches the features of branch 1's gateway on and off, as an operator would."""
 
-import json
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from tests.bed.internet import HOSTS
+from tests.bed.network import inside, ip
+from tests.support.lan_router import LanRouter
 from tests.support.waiting import wait_until
-from tests.system.boxes.test_chains import deploy, submit, wait_ready
-from tests.system.internet.test_site_routing import lan_router
 
 GATEWAY, SLICE_HOST, BEHIND_ROUTER = "b1-gw", "10.20.0.11", "10.50.0.1"
 SOURCES = (HOSTS["b1"], "10.11.2.10")
@@ -23,25 +24,24 @@ class Features:
     """Each feature that is more than a field of the site pair is a context, which is entered while it is on."""
 
     def __init__(self, operator):
-        self._operator = operator
+        self.operator = operator
         self._entered = {}
-        self._path = f"/api/v1/inventory/devices/{self._row('inventory/devices', GATEWAY)['id']}/"
 
     @contextmanager
     def available(self):
         """Give the gateway an attachment point; switch everything off afterwards."""
         fields = {"site": "b1", "name": GATEWAY, "mode": "routed", "lan_interface": "lan0"}
-        submit(self._operator, "/chains/classifiers/add/", **fields)
-        device = wait_ready(self._operator, GATEWAY)
+        self.operator.attach(**fields)
+        device = self.operator.wait_attached(GATEWAY)
         try:
             yield self
         finally:
             self.switch("local", set())
-            submit(self._operator, f"/chains/classifiers/{device}/remove/")
+            self.operator.detach(device)
 
     def switch(self, mode, enabled):
         """Make exactly these features the enabled ones, and wait until the gateway has applied them."""
-        self._operator.change_pair(
+        self.operator.change_pair(
             "b1",
             internet_access=mode,
             internet_fallback="fallback" in enabled,
@@ -56,38 +56,16 @@ class Features:
                 stack = ExitStack()
                 stack.enter_context(getattr(self, f"_{name}")())
                 self._entered[name] = stack
-        self.wait_applied()
-
-    def wait_applied(self):
-        def states():
-            return self._operator.browser.get_json(f"{self._path}desired-states/")
-
-        try:
-            wait_until(
-                lambda: {row["word"] for row in states()} == {"applied"}, "all is applied", every_s=0.3
-            )
-        except AssertionError as error:
-            raise AssertionError(
-                f"{error}: {[(row['role'], row['word'], row['reason']) for row in states()]}"
-            ) from None
-
-    def call(self, path, **body):
-        return json.loads(self._operator.post(f"/api/v1/{path}/", body)[1])
+        self.operator.wait_applied(GATEWAY)
 
     def _row(self, table, name):
-        return next(
-            (row for row in self._operator.browser.rows(f"/api/v1/{table}/") if row["name"] == name), None
-        )
-
-    def _delete(self, path):
-        status, _, answer = self._operator.browser.request("DELETE", f"/api/v1/{path}/", etag="*")
-        assert status < 300, answer
+        return next((row for row in self.operator.rows(f"{table}/") if row["name"] == name), None)
 
     @contextmanager
     def _roles(self, *names):
         def change(how):
-            roles = how(set(self._operator.browser.get_json(self._path)["roles"]), names)
-            self._operator.change("inventory/devices", {"name": GATEWAY}, roles=sorted(roles))
+            roles = how(set(self.operator.row("inventory/devices", GATEWAY)["roles"]), names)
+            self.operator.change("inventory/devices", {"name": GATEWAY}, roles=sorted(roles))
 
         change(set.union)
         yield
@@ -100,7 +78,7 @@ class Features:
         return self._roles("mptcp.enforcer")
 
     def _bgp(self):
-        return lan_router(self._operator, "b1", BEHIND_ROUTER, "10.50.0.0/24")
+        return lan_router(self.operator, "b1", BEHIND_ROUTER, "10.50.0.0/24")
 
     @contextmanager
     def _zones(self):
@@ -114,18 +92,20 @@ class Features:
                 **own, "name": "till", "via": "headquarters", "ports": str(PUBLISHED), "target": SOURCES[0],
             },
         }  # fmt: skip
-        made = [f"wan/{table}/{self.call(f'wan/{table}', **row)['id']}" for table, row in rows.items()]
+        made = [
+            f"wan/{table}/{self.operator.call(f'wan/{table}', **row)['id']}" for table, row in rows.items()
+        ]
         yield
         for path in reversed(made):
-            self._delete(path)
+            self.operator.delete(path)
 
     @contextmanager
     def _chain(self):
         rules = [{"action": "deny", "proto": proto, "dst_port": [DENIED]} for proto in ("tcp", "udp")]
-        deploy(self._operator, "site", GATEWAY, {"firewall": {"default": "allow", "rules": rules}})
+        self.operator.deploy("site", GATEWAY, {"firewall": {"default": "allow", "rules": rules}})
         yield
-        self._operator.run_job("chains/chains/site/remove")
-        self._delete("chains/chains/site")
+        self.operator.run_job("chains/chains/site/remove")
+        self.operator.delete("chains/chains/site")
 
     @contextmanager
     def _slice(self):
@@ -135,9 +115,25 @@ class Features:
                 f"the slice is {state}", every_s=0.3, within_s=200,
             )  # fmt: skip
 
-        self._operator.wait_up()
-        made = self.call("slices/slices", **SLICE)
+        self.operator.wait_up()
+        made = self.operator.call("slices/slices", **SLICE)
         wait_state("active")
         yield
-        self._delete(f"slices/slices/{made['id']}")
+        self.operator.delete(f"slices/slices/{made['id']}")
         wait_state("removed")
+
+
+@contextmanager
+def lan_router(operator, site, address, *prefixes):
+    """Make a site's host a BGP neighbour with one more address."""
+    ip(f"{site}-host", f"address replace {address}/32 dev lo")
+    with (
+        TemporaryDirectory() as folder,
+        LanRouter(Path(folder), HOSTS[site].removesuffix("0")).running(
+            inside(f"{site}-host"), *prefixes
+        ) as router,
+        operator.created(
+            "wan/bgp-neighbours", gateway=f"{site}-gw", address=HOSTS[site], remote_as=65001
+        ) as path,
+    ):
+        yield router, path

@@ -1,20 +1,15 @@
 """Sends single packets from branch 1's host, and sees what really happens to them."""
 
-import ctypes
 import itertools
 import re
 import select
 import socket
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 from typing import NamedTuple
 
-from nfvportal.linux.syscalls import CLONE_NEWNET
-from tests.bed.internet import HOSTS, PUBLIC, WEB, nft
-from tests.bed.network import PREFIX
+from tests.bed.internet import HOSTS, PUBLIC, WEB
+from tests.bed.network import nft, socket_of
 
-KINDS = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 FORWARDED_PORT = 8600
 # Below the kernel's own choices, and never used twice: connections are remembered.
 SOURCE_PORTS = itertools.count(10_000)
@@ -44,20 +39,6 @@ class Fate(NamedTuple):
     seen_as: str
     interface: str = ""
     queue: str = ""
-
-
-def socket_of(device, protocol, address="", port=0):
-    def create():
-        with Path("/run/netns", f"{PREFIX}{device}").open() as space:
-            assert ctypes.CDLL(None).setns(space.fileno(), CLONE_NEWNET) == 0
-        return socket.socket(socket.AF_INET, KINDS[protocol])
-
-    with ThreadPoolExecutor(1) as thread:
-        opened = thread.submit(create).result()
-    opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    if port is not None:
-        opened.bind((address, port))
-    return opened
 
 
 def _seen_as(client, server, address, wait_s):

@@ -8,22 +8,21 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.bed.agents import traffic, wait_answered
+from tests.bed.faults import black_hole
 from tests.bed.internet import (
     BEHIND_NAT,
     HEADQUARTERS,
     HOSTS,
     PUBLIC,
     WEB,
-    black_hole,
     headquarters_behind_nat,
-    nft,
     renumber,
     second_provider_route,
 )
-from tests.bed.network import PORTAL_ADDRESS, PREFIX, inside, ip, run
+from tests.bed.network import PORTAL_ADDRESS, inside, ip, nft, pids_of, socket_of
+from tests.bed.processes import run
+from tests.bed.traffic import mirrored, wait_answered
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.internet.observed import socket_of
 
 pytestmark = pytest.mark.lab
 
@@ -31,7 +30,7 @@ pytestmark = pytest.mark.lab
 def wait_seen_as(host, server, address):
     """Wait until a server sees a host's new TCP connections come from an address."""
     wait_until(
-        lambda: traffic(host, "who", server, "8080").communicate()[0] == address,
+        lambda: mirrored(host, server) == address,
         f"{server} sees {host} as {address}",
         every_s=0.2,
     )
@@ -46,7 +45,7 @@ def wait_alarm(operator, pattern, *, is_open=True):
 
 
 def endpoint_of(operator, link):
-    (row,) = [row for row in operator.browser.rows("/api/v1/wan/links/") if row["name"] == link]
+    (row,) = [row for row in operator.rows("wan/links/") if row["name"] == link]
     return row["tunnel"]["endpoint"].partition(":")[0]
 
 
@@ -60,10 +59,10 @@ def test_each_tunnel_uses_its_own_provider_and_sites_keep_their_addresses(operat
 
 def test_tunnels_run_with_the_scheduling_policy_of_their_agent(operator):
     policies = {}
-    for pid in run("ip", "netns", "pids", f"{PREFIX}b1-gw").split():
+    for pid in pids_of("b1-gw"):
         with contextlib.suppress(OSError):  # a short-lived command
             if re.match(r"wireguard-go|\S+\0nfvportal.agent\0", Path(f"/proc/{pid}/cmdline").read_text()):
-                policies[pid] = os.sched_getscheduler(int(pid))
+                policies[pid] = os.sched_getscheduler(pid)
     assert len(set(policies.values())) == 1, policies
 
 
@@ -153,7 +152,7 @@ def test_a_tunnel_follows_a_new_public_address(operator):
         renumber("isp3", "up0", f"{PUBLIC['isp3']}/28", "198.51.100.49")
 
 
-def test_a_branch_with_a_mistyped_bandwidth_stays_manageable(operator):
+def test_a_branch_with_a_mistyped_bandwidth_stays_manageable(bed, operator):
     def is_shaped_to_bits():
         names = re.findall(r"nfvq\w+", run(*inside("b2-gw", "ip", "-brief", "link")))
         shown = [run(*inside("b2-gw", "tc", "class", "show", "dev", name)) for name in names]
@@ -162,7 +161,7 @@ def test_a_branch_with_a_mistyped_bandwidth_stays_manageable(operator):
     def reaches_portal():
         with socket_of("b2-gw", "tcp", port=None) as client:
             client.settimeout(PATIENCE_S)
-            client.connect((PORTAL_ADDRESS, urlsplit(operator.portal.url).port))
+            client.connect((PORTAL_ADDRESS, urlsplit(bed.portal.url).port))
             client.sendall(f"GET /static/js/live.js HTTP/1.0\r\nHost: {PORTAL_ADDRESS}\r\n\r\n".encode())
             with client.makefile("rb") as response:
                 return len(response.read()) > 5000  # over ten minutes at the shaped rate

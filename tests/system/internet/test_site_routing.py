@@ -1,17 +1,16 @@
 """Routing between sites with a whole portal, enrolled agents and real BGP neighbours."""
 
-import json
 import sys
-from contextlib import contextmanager
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import pytest
 
-from tests.bed.internet import HOSTS, PUBLIC, WEB, black_hole
-from tests.bed.network import inside, ip, run
-from tests.support.lan_router import LanRouter, needs_bird
+from tests.bed.faults import black_hole
+from tests.bed.internet import HOSTS, PUBLIC, WEB
+from tests.bed.network import inside
+from tests.bed.processes import run
+from tests.support.lan_router import needs_bird
 from tests.support.waiting import wait_until
+from tests.system.internet.features import lan_router
 
 pytestmark = [pytest.mark.lab, needs_bird]
 CLIENT = """
@@ -35,36 +34,10 @@ def wait_reached(site, source, server, translated=()):
     )
 
 
-@contextmanager
-def created(operator, table, **fields):
-    path = f"/api/v1/wan/{table}/"
-    path += f"{json.loads(operator.post(path, fields)[1])['id']}/"
-    try:
-        yield path
-    finally:
-        assert operator.browser.request("DELETE", path, etag="*")[0] == 204
-
-
-@contextmanager
-def lan_router(operator, site, address, *prefixes):
-    """Make a site's host a BGP neighbour with one more address."""
-    ip(f"{site}-host", f"address replace {address}/32 dev lo")
-    with (
-        TemporaryDirectory() as folder,
-        LanRouter(Path(folder), HOSTS[site].removesuffix("0")).running(
-            inside(f"{site}-host"), *prefixes
-        ) as router,
-        created(
-            operator, "bgp-neighbours", gateway=f"{site}-gw", address=HOSTS[site], remote_as=65001
-        ) as path,
-    ):
-        yield router, path
-
-
 def test_a_prefix_announced_at_one_branch_is_reachable_from_another_until_it_is_withdrawn(operator):
     wrong = {"0.0.0.0/0", "10.12.1.0/25"}
     with (
-        created(operator, "gateway-routing", gateway="hq-gw", connects_branches=True),
+        operator.created("wan/gateway-routing", gateway="hq-gw", connects_branches=True),
         lan_router(operator, "b1", "10.50.0.1", "10.50.0.0/24", *wrong) as (router, path),
         lan_router(operator, "hq", "10.60.0.1", "10.60.0.0/24") as (core, _),
     ):
@@ -72,7 +45,7 @@ def test_a_prefix_announced_at_one_branch_is_reachable_from_another_until_it_is_
         wait_reached("b2", HOSTS["b2"], "10.50.0.1")
         wait_reached("b1", "10.50.0.1", "10.60.0.1")
         wait_reached("b1", "10.50.0.1", WEB, PUBLIC.values())
-        assert operator.browser.get_json(path)["rejected"].keys() == wrong
+        assert operator.get(path)["rejected"].keys() == wrong
         wait_until(
             lambda: router.learned() >= {"10.12.1.0/24", "10.20.0.0/24", "10.60.0.0/24"}, "branch 1 learns"
         )

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 import pytest
 
 from tests.bed.internet import HEADQUARTERS, HOSTS, PUBLIC, WEB
-from tests.bed.network import ip
+from tests.bed.network import ip, nft
 from tests.support.examples import repetitions
 from tests.support.lan_router import needs_bird
 from tests.support.waiting import wait_until
@@ -51,11 +51,13 @@ def walk(steps):
 
 
 @pytest.fixture(scope="module")
-def features(company):
+def features(file_bed):
     ip("hq-host", f"address replace {SLICE_HOST}/24 dev eth0")
     ip("b1-host", f"address replace {SOURCES[1]}/24 dev eth0")
-    with Features(company).available() as made, observed.witnesses():
+    with Features(file_bed.operator).available() as made, observed.witnesses():
         yield made
+    ip("hq-host", f"address delete {SLICE_HOST}/24 dev eth0")
+    ip("b1-host", f"address delete {SOURCES[1]}/24 dev eth0")
 
 
 def expected_sources(mode, enabled, packet):
@@ -84,18 +86,16 @@ def wait_working(mode, enabled, sources):
 @contextmanager
 def blocked(features, packet):
     subflow = dict(zip(("src", "dst", "dst_port", "src_port"), packet[:2] + packet[3:], strict=True))
-    run = features.call("interfaces/actions/mptcp.block_connection", subflows=[subflow])
-    wait_until(
-        lambda: str(packet.source_port) in observed.nft(GATEWAY, "list ruleset"), "the rule is installed"
-    )
+    run = features.operator.call("interfaces/actions/mptcp.block_connection", subflows=[subflow])
+    wait_until(lambda: str(packet.source_port) in nft(GATEWAY, "list ruleset"), "the rule is installed")
     yield
-    features.call(f"interfaces/runs/{run['id']}/undo")
+    features.operator.call(f"interfaces/runs/{run['id']}/undo")
 
 
 def explained(features, packet):
-    (answer,) = features.call("interfaces/queries/inventory.explain_packet", site="b1", **packet._asdict())[
-        "devices"
-    ]
+    (answer,) = features.operator.call(
+        "interfaces/queries/inventory.explain_packet", site="b1", **packet._asdict()
+    )["devices"]
     return answer
 
 
@@ -140,8 +140,10 @@ def check(features, enabled, packet, expected):
 
 
 @pytest.mark.parametrize(("step", "mode", "enabled"), list(walk(repetitions(4, long=100))))
-def test_the_guarantees_hold_and_the_explanation_is_true(operator, features, step, mode, enabled):
-    repairs = operator.browser.rows("/api/v1/events/?type=wan.state_repaired")
+def test_the_guarantees_hold_and_the_explanation_is_true(features, step, mode, enabled):
+    operator = features.operator
+    operator.wait_up()
+    repairs = operator.rows("events/?type=wan.state_repaired")
     features.switch(mode, enabled)
     sources = (*SOURCES, BEHIND_ROUTER) if "bgp" in enabled else SOURCES
     wait_working(mode, enabled, sources)
@@ -172,6 +174,4 @@ def test_the_guarantees_hold_and_the_explanation_is_true(operator, features, ste
             lambda: observed.is_published(HEADQUARTERS, PUBLISHED), "the headquarters forwards its port"
         )
     assert observed.leaked() == 0
-    assert operator.browser.rows("/api/v1/events/?type=wan.state_repaired") == repairs, (
-        "no feature removed another's"
-    )
+    assert operator.rows("events/?type=wan.state_repaired") == repairs, "no feature removed another's"

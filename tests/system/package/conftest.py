@@ -13,12 +13,6 @@ from tests import CHECKOUT
 from tests.system.package.installation import Installation, locked_versions, uv
 
 
-def pytest_itemcollected(item):
-    if "wheel" in item.fixturenames:
-        item.add_marker("slow")
-        item.add_marker(pytest.mark.xdist_group("wheel"))
-
-
 @pytest.fixture(scope="session")
 def home():
     folder = Path(tempfile.mkdtemp(prefix="nfvhome-"))  # short: it holds Unix sockets

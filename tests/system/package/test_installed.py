@@ -28,12 +28,6 @@ PLUGIN_DATA = (
 )
 
 
-def send(browser, method, path, body=None, etag=""):
-    content = None if body is None else json.dumps(body).encode()
-    status, _, answer = browser.request(method, f"/api/v1/{path}", content, "application/json", etag)
-    return status, json.loads(answer or b"null")
-
-
 def files_in(folder):
     return {path for path in folder.rglob("*") if path.is_file() and path.suffix != ".pyc"}
 
@@ -119,89 +113,79 @@ def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed
 
 @pytest.mark.scenario
 def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installed):
-    with installed.portal(**PLUGIN) as browser:
-        assert browser.request("GET", "/static/vendor/plotly.js-basic-dist-min/plotly-basic.min.js")[0] == 200
-        send(browser, "POST", "inventory/sites/", {"name": "lyon", "title": "Lyon"})
+    with installed.portal(**PLUGIN) as operator:
+        assert (
+            operator.browser.request("GET", "/static/vendor/plotly.js-basic-dist-min/plotly-basic.min.js")[0]
+            == 200
+        )
+        operator.post("inventory/sites/", {"name": "lyon", "title": "Lyon"})
         fields = {"name": "nas", "site": "lyon", "kind": "server", "roles": ["diskwatch.probe"]}
-        status, device = send(browser, "POST", "inventory/devices/", fields)
-        assert status == 201, device
-        assert send(browser, "POST", "diskwatch/disks/", {"device": "nas", "path": "tmp"})[0] == 400
-        assert (
-            send(browser, "POST", "diskwatch/disks/", {"device": "nas", "path": "/", "limit_percent": 0})[0]
-            == 201
-        )
-        with agent_of(installed, browser, device):
-            (alarm,) = wait_until(lambda: browser.rows("/api/v1/alarms/"), "the alarm", every_s=0.2)
+        device = operator.post("inventory/devices/", fields, status=201)
+        operator.post("diskwatch/disks/", {"device": "nas", "path": "tmp"}, status=400)
+        operator.post("diskwatch/disks/", {"device": "nas", "path": "/", "limit_percent": 0}, status=201)
+        with agent_of(installed, operator, device):
+            (alarm,) = wait_until(lambda: operator.rows("alarms/"), "the alarm", every_s=0.2)
         assert (alarm["kind"], alarm["subject"]) == ("diskwatch.disk_full", "nas:/")
-        _, run = send(
-            browser, "POST", "interfaces/actions/diskwatch.set_limit/", {"device": "nas", "limit_percent": 5}
-        )
-        assert (
-            send(browser, "POST", "interfaces/queries/diskwatch.usage/", {"device": "nas"})[1][
-                "limit_percent"
-            ]
-            == 5
-        )
-        assert send(browser, "POST", f"interfaces/runs/{run['id']}/undo/", {})[0] == 200
-        (disk,) = browser.rows("/api/v1/diskwatch/disks/")
-        assert f"{disk['used_percent']} %" in browser.request("GET", "/diskwatch/")[2].decode()
-        page = browser.request("GET", f"/devices/{device['id']}/")[2].decode()
+        run = operator.post("interfaces/actions/diskwatch.set_limit/", {"device": "nas", "limit_percent": 5})
+        assert operator.post("interfaces/queries/diskwatch.usage/", {"device": "nas"})["limit_percent"] == 5
+        operator.post(f"interfaces/runs/{run['id']}/undo/", {}, status=200)
+        (disk,) = operator.rows("diskwatch/disks/")
+        assert f"{disk['used_percent']} %" in operator.browser.request("GET", "/diskwatch/")[2].decode()
+        page = operator.browser.request("GET", f"/devices/{device['id']}/")[2].decode()
         assert "Measures /" in page
         assert 'href="/diskwatch/"' in page
-        assert "1 almost full" in browser.request("GET", "/")[2].decode()
-        assert "limit 0 %" in browser.request("GET", "/search/?q=nas")[2].decode()
+        assert "1 almost full" in operator.browser.request("GET", "/")[2].decode()
+        assert "limit 0 %" in operator.browser.request("GET", "/search/?q=nas")[2].decode()
         disks = {"diskwatch.disks": [{"device": "nas", "path": "/", "limit_percent": 5}]}
-        (change,) = send(browser, "POST", "config/diff/", disks)[1]["result"]["changes"]
+        (change,) = operator.post("config/diff/", disks)["result"]["changes"]
         assert (change["name"], change["after"]) == ("nas:/", {"limit_percent": 5})
-        FormPage(browser, f"/config/objects/diskwatch.disks/{disk['id']}/").save(limit_percent="7 %")
-        newest, *earlier = browser.rows("/api/v1/config/changes/?section=diskwatch.disks")
+        FormPage(operator.browser, f"/config/objects/diskwatch.disks/{disk['id']}/").save(limit_percent="7 %")
+        newest, *earlier = operator.rows("config/changes/?section=diskwatch.disks")
         assert (newest["records"][0]["after"], len(earlier)) == ({"limit_percent": 7}, 3)
-        FormPage(browser, f"/config/changes/{newest['id']}/revert/").confirm()
-        assert browser.rows("/api/v1/diskwatch/disks/")[0]["limit_percent"] == 0
-        window = add_rule_and_window(browser)
+        FormPage(operator.browser, f"/config/changes/{newest['id']}/revert/").confirm()
+        assert operator.rows("diskwatch/disks/")[0]["limit_percent"] == 0
+        window = add_rule_and_window(operator)
 
-    with installed.portal(NFV_APPS="cluster") as browser:
-        assert [browser.request("GET", path)[0] for path in ("/diskwatch/", "/api/v1/diskwatch/disks/")] == [
+    with installed.portal(NFV_APPS="cluster") as operator:
+        assert [
+            operator.browser.request("GET", path)[0] for path in ("/diskwatch/", "/api/v1/diskwatch/disks/")
+        ] == [
             404,
             404,
         ]
-        assert browser.rows("/api/v1/alarms/") == []
-        assert "is disabled" in browser.request("GET", f"/devices/{device['id']}/")[2].decode()
+        assert operator.rows("alarms/") == []
+        assert "is disabled" in operator.browser.request("GET", f"/devices/{device['id']}/")[2].decode()
         path = f"inventory/devices/{device['id']}/"
         rejection = purge(installed, "--yes").stderr
         assert "roles from the device nas" in rejection
         assert "alarm kinds from the maintenance window" in rejection
-        assert send(browser, "PATCH", path, {"roles": []}, etag_of(browser, path))[0] == 200
-        status, problem = send(browser, "DELETE", path, etag=etag_of(browser, path))
-        assert (status, "diskwatch_disk" in problem["detail"]) == (409, True), problem
+        operator.send("PATCH", path, {"roles": []}, etag=etag_of(operator, path), status=200)
+        problem = operator.send("DELETE", path, etag=etag_of(operator, path), status=409)
+        assert "diskwatch_disk" in problem["detail"]
         assert select(installed, "SELECT path FROM diskwatch_disk") == [("/",)]
 
-        assert (
-            send(browser, "DELETE", f"notifications/maintenance-windows/{window['id']}/", etag="*")[0] == 204
-        )
-        assert_removal_leaves_no_data(installed, browser, device)
+        operator.send("DELETE", f"notifications/maintenance-windows/{window['id']}/", etag="*", status=204)
+        assert_removal_leaves_no_data(installed, operator, device)
 
 
-def add_rule_and_window(browser):
+def add_rule_and_window(operator):
     rule = {
         "name": "raise-limit",
         "event": "inventory.device_offline",
         "action": "diskwatch.set_limit",
         "arguments": {"device": "nas", "limit_percent": 99},
     }
-    assert send(browser, "POST", "automation/rules/", rule)[0] == 201
+    operator.post("automation/rules/", rule, status=201)
     window = {
         "reason": "New disk",
         "kinds": ["diskwatch"],
         "starts_at": "2046-03-02T22:00:00Z",
         "ends_at": "2046-03-02T23:00:00Z",
     }
-    status, window = send(browser, "POST", "notifications/maintenance-windows/", window)
-    assert status == 201, window
-    return window
+    return operator.post("notifications/maintenance-windows/", window, status=201)
 
 
-def assert_removal_leaves_no_data(installed, browser, device):
+def assert_removal_leaves_no_data(installed, operator, device):
     path = f"inventory/devices/{device['id']}/"
     assert all(select(installed, query) for query in PLUGIN_DATA)
     done = purge(installed, "--yes")
@@ -211,8 +195,8 @@ def assert_removal_leaves_no_data(installed, browser, device):
         done = installed.command("config", "export", NFV_STATE_DIR=str(installed.paths.state))
         assert (done.returncode, "nas" in done.stdout, "diskwatch" in done.stdout) == (0, True, False)
         for page in ("/", "/alarms/", "/audit/", "/automation/", f"/devices/{device['id']}/"):
-            assert browser.request("GET", page)[0] == 200, page
-        assert send(browser, "DELETE", path, etag=etag_of(browser, path))[0] == 204
+            assert operator.browser.request("GET", page)[0] == 200, page
+        operator.send("DELETE", path, etag=etag_of(operator, path), status=204)
 
 
 def purge(installed, *options):
@@ -236,19 +220,17 @@ def plugin_uninstalled(installed):
         uv("pip", "install", "--python", installed.python, CHECKOUT / "examples/diskwatch")
 
 
-def etag_of(browser, path):
-    return browser.request("GET", f"/api/v1/{path}")[1]["etag"]
+def etag_of(operator, path):
+    return operator.browser.request("GET", f"/api/v1/{path}")[1]["etag"]
 
 
-def agent_of(installed, browser, device):
+def agent_of(installed, operator, device):
     """Run the portal's agent archive as a device does: by a Python that has no package installed."""
     home = installed.home
-    (home / "agent.zip").write_bytes(browser.request("GET", "/join/agent.zip")[2])
-    (home / "token").write_text(
-        send(browser, "POST", f"inventory/devices/{device['id']}/rotate-token/")[1]["token"]
-    )
+    (home / "agent.zip").write_bytes(operator.browser.request("GET", "/join/agent.zip")[2])
+    (home / "token").write_text(operator.new_token(device["id"]))
     argv = [
         sys.executable, "-S", "-m", "nfvportal.agent", "--device", device["name"], "--token-file", home / "token",
-        "--portal", browser.base.replace("http", "ws", 1), "--state-dir", home / "agent",
+        "--portal", operator.browser.base.replace("http", "ws", 1), "--state-dir", home / "agent",
     ]  # fmt: skip
     return installed.process("agent", argv, PYTHONPATH=str(home / "agent.zip"))

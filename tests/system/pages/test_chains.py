@@ -5,11 +5,10 @@ from collections.abc import Callable
 import pytest
 from playwright.sync_api import Browser, Dialog, Locator, Page, expect
 
-from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.pages import USER_PASSWORD, WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
 from tests.system.pages.chain_editor import DRAWN, call, cards, chain_body, chain_delete, drawn
 from tests.system.pages.chain_editor import chain as chain
-from tests.system.pages.conftest import USER_PASSWORD
 from tests.system.pages.looks import assert_all_looks
 
 

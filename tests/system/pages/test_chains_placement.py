@@ -6,10 +6,9 @@ from collections.abc import Callable, Iterator
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.bed.pages import WatchedPage, watched_page
+from tests.bed.pages import USER_PASSWORD, WatchedPage, watched_page
 from tests.bed.portal import WholePortal
 from tests.system.pages.chain_editor import chain
-from tests.system.pages.conftest import USER_PASSWORD
 from tests.system.pages.looks import assert_fits_and_reads
 
 __all__ = ["chain"]  # the fixture

@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from tests.system.pages.conftest import USER_PASSWORD
+from tests.bed.pages import USER_PASSWORD
 from tests.system.pages.looks import assert_all_looks
 
 SETUP = f"""

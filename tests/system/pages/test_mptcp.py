@@ -6,10 +6,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.pages import USER_PASSWORD, WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
 from tests.support.mptcp_scene import capture_of, whole
-from tests.system.pages.conftest import USER_PASSWORD
 from tests.system.pages.looks import assert_all_looks, look
 
 

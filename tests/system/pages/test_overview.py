@@ -5,9 +5,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, expect
 
-from tests.bed.pages import WatchedPage, press_until_focused, watched_page
+from tests.bed.pages import USER_PASSWORD, WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
-from tests.system.pages.conftest import USER_PASSWORD
 from tests.system.pages.looks import assert_all_looks, look
 
 SCENE = "from tests.support.nights import *; "

@@ -2,9 +2,8 @@
 
 from playwright.sync_api import Browser, Page, expect
 
-from tests.bed.pages import LIGHTEST, WatchedPage, watched_page
+from tests.bed.pages import LIGHTEST, USER_PASSWORD, WatchedPage, watched_page
 from tests.bed.portal import WholePortal
-from tests.system.pages.conftest import USER_PASSWORD
 from tests.system.pages.looks import assert_all_looks, look
 
 LIVE_PAGES = {

@@ -1,17 +1,16 @@
-"""Previews, reverts and a staged change with real agents. It leaves the sites as it found them."""
+"""Previews, reverts and a staged change with real agents."""
 
 import re
 from contextlib import ExitStack, suppress
 
 import pytest
 
-from tests.bed.internet import HOSTS, WEB, black_hole
+from tests.bed.faults import black_hole
+from tests.bed.internet import HOSTS, SHOP, WEB
 from tests.bed.network import ip
-from tests.bed.traffic import exchange, session
+from tests.bed.traffic import exchange, seen_as, session
 from tests.support.form_pages import FormPage
-from tests.support.shop import seen_as
 from tests.support.waiting import wait_until
-from tests.system.shop.test_shop import SHOP
 
 pytestmark = pytest.mark.lab
 PAGES, TILL = "/wan/gateways/b1-gw", "10.11.40.9"
@@ -19,7 +18,7 @@ GATEWAYS = ("b1-gw", "b2-gw", "hq-gw")
 
 
 def newest(operator):
-    return operator.browser.get_json("/api/v1/config/changes/?page_size=1")["results"][0]
+    return operator.get("config/changes/?page_size=1")["results"][0]
 
 
 def wait_applied(operator):
@@ -56,7 +55,8 @@ def wait_reaches_headquarters():
 
 
 @pytest.fixture(scope="module")
-def network(operator):
+def network(file_bed):
+    operator = file_bed.operator
     row = operator.call(
         "wan/networks", gateway="b1-gw", name="tills", interface="lan1", address="10.11.40.1/24"
     )
@@ -97,12 +97,13 @@ def test_a_restored_network_and_uplink_carry_traffic(operator, network):
     wait_applied(operator)
     assert not seen_as(SHOP.guest, SHOP.headquarters_host, HOSTS["hq"])
     revert(operator)
-    (link,) = (row for row in operator.browser.rows("/api/v1/inventory/links/") if row["name"] == "b1-wan2")
+    (link,) = (row for row in operator.rows("inventory/links/") if row["name"] == "b1-wan2")
     FormPage(operator.browser, f"{PAGES}/uplinks/{link['id']}/?delete").confirm()
     wait_applied(operator)
     assert "b1-wan2" not in operator.states()
     revert(operator)
     operator.wait_up()
+    assert "b1-wan2" in operator.states()
     with black_hole("isp1"):
         wait_reaches_headquarters()
     operator.wait_up()
@@ -110,11 +111,7 @@ def test_a_restored_network_and_uplink_carry_traffic(operator, network):
 
 def test_a_staged_change_stops_at_the_site_that_it_breaks_and_one_revert_restores_all(operator):
     def ports():
-        return [
-            row["interface"]
-            for row in operator.browser.rows("/api/v1/wan/networks/")
-            if row["name"] == "spare"
-        ]
+        return [row["interface"] for row in operator.rows("wan/networks/") if row["name"] == "spare"]
 
     for name in GATEWAYS:
         ip(name, f"link add old0 type veth peer name {'other0' if name == 'hq-gw' else 'new0'}")

@@ -5,6 +5,7 @@
 
 import os
 import random
+from contextlib import ExitStack
 
 import pytest
 from django.db import models
@@ -13,12 +14,11 @@ from apps.wan.engine.traffic_classes import SWITCHES
 from apps.wan.models import LanNetwork, SitePair
 from apps.wan.models.lan import LanSettings, PortForward, ZonePolicy
 from nfvportal.inventory.models import TUNNEL_PORTS, Link
-from tests.bed.internet import HOSTS, WEB
+from tests.bed.internet import HOSTS, OTHER_BRANCH, SHOP, WEB
 from tests.bed.network import PORTAL_ADDRESS, ip
+from tests.bed.traffic import seen_as
 from tests.support.examples import repetitions
-from tests.support.shop import seen_as
 from tests.support.waiting import wait_until
-from tests.system.shop.test_shop import OTHER_BRANCH, SHOP
 
 pytestmark = pytest.mark.lab
 GATEWAY, ALL, PORTAL = "b2-gw", "0.0.0.0/0", f"{PORTAL_ADDRESS}/32"
@@ -83,21 +83,21 @@ def selected():
 
 
 @pytest.fixture(scope="module")
-def branch(operator):
+def branch(file_bed):
+    operator = file_bed.operator
     ip(GATEWAY, "link add spare type veth peer name spare-peer")
     operator.change_pair("b2", traffic_classes=["voice", "backup"])
-    rows = [(ROWS[model][0], ROWS[model][1] | fields) for model, fields in ADDED.items()]
-    paths = [f"/api/v1/{table}/{operator.call(table, **fields)['id']}/" for table, fields in rows]
-    yield
-    for path in reversed(paths):
-        assert operator.browser.request("DELETE", path, etag="*")[0] == 204
-    operator.change_pair("b2", traffic_classes=[])
+    with ExitStack() as rows:
+        for model, fields in ADDED.items():
+            table, key = ROWS[model]
+            rows.enter_context(operator.created(table, **key | fields))
+        yield
 
 
 @pytest.mark.parametrize(("model", "field", "value"), selected())
 def test_the_agent_applies_the_correction(operator, branch, model, field, value):
     table, key = ROWS[model]
-    (before,) = (row for row in operator.browser.rows(f"/api/v1/{table}/") if key.items() <= row.items())
+    before = operator.row(table, key)
     # The initial hold-down may not exceed the maximum.
     fields = (
         {"hold_base_s": min(value, 600), "hold_max_s": value} if field.startswith("hold_") else {field: value}
@@ -105,7 +105,9 @@ def test_the_agent_applies_the_correction(operator, branch, model, field, value)
     operator.change(table, key, **fields)
     try:
         wait_until(
-            lambda: "applying" not in operator.apply_states(GATEWAY), "the value has arrived", every_s=0.3
+            lambda: "applying" not in str(operator.role_states(operator.device_id(GATEWAY))),
+            "the value has arrived",
+            every_s=0.3,
         )
         seen_as(OTHER_BRANCH, SHOP.internet, WEB)  # traffic uses up a shaper's tokens
     finally:

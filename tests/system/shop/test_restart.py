@@ -6,11 +6,11 @@ from functools import partial
 
 import pytest
 
-from tests.bed.internet import HOSTS, WEB
-from tests.bed.network import inside, run
+from tests.bed.internet import HOSTS, OTHER_BRANCH, SHOP, WEB
+from tests.bed.network import inside
+from tests.bed.processes import run
 from tests.bed.traffic import exchange, longest_gap_s, probing, repeating, session
 from tests.support.waiting import wait_until
-from tests.system.shop.test_shop import OTHER_BRANCH, SHOP
 
 pytestmark = pytest.mark.lab
 ENDS = OTHER_BRANCH, SHOP.headquarters_host, HOSTS["hq"]
@@ -30,8 +30,8 @@ def tunnels():
     ]
 
 
-def test_a_proxied_transfer_and_a_ping_continue(operator):
-    folder = operator.agent_folder("b2-gw")
+def test_a_proxied_transfer_and_a_ping_continue(bed, operator):
+    folder = bed.agent_folder("b2-gw")
     operator.change_pair("b2", has_tcp_proxy=True)
     wait_proxying()
     before = tunnels()
@@ -42,7 +42,7 @@ def test_a_proxied_transfer_and_a_ping_continue(operator):
         probing(OTHER_BRANCH, SHOP.internet, WEB, 8600, 0.05, is_echoed=True) as break_out_s,
     ):
         assert HOSTS["b2"] in run(*inside("b2-gw", "ss", "-Htn", "state", "established")), "it is proxied"
-        start = operator.stop_agent("b2-gw")
+        start = bed.stop_agent("b2-gw")
         with zipfile.ZipFile(folder / "agent.zip", "a") as archive:
             archive.comment = b"another version"
         start()
@@ -50,7 +50,7 @@ def test_a_proxied_transfer_and_a_ping_continue(operator):
         operator.wait_applied("b2-gw")
         assert operator.run_job("inventory/devices/update-agents") == {"updated": 1}
         wait_proxying()
-        operator.stop_agent("hq-gw")()
+        bed.stop_agent("hq-gw")()
         wait_proxying()
         operator.wait_up()
         restarted_s = time.monotonic()

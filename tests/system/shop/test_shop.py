@@ -9,39 +9,25 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from tests.bed.internet import HEADQUARTERS, HOSTS, PUBLIC, WEB, black_hole
-from tests.bed.network import dropped, inside, ip, run
+from tests.bed.faults import black_hole, dropped
+from tests.bed.internet import HEADQUARTERS, HOSTS, OTHER_BRANCH, PUBLIC, SHOP, WEB, attach
+from tests.bed.network import add_machines, inside, ip, socket_of
+from tests.bed.processes import run
+from tests.bed.traffic import seen_as
 from tests.support import shop
 from tests.support.lan_clients import name_server
 from tests.support.lan_router import LanRouter, needs_bird
-from tests.support.shop import CAMERA, CAMERA_PORT, PUBLIC_PORT, Shop, seen_as
+from tests.support.shop import CAMERA, CAMERA_PORT, PUBLIC_PORT
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.system.internet.observed import socket_of
-from tests.system.shop.conftest import BACKUP
 
-pytestmark = pytest.mark.lab
-
-
-class Host:
-    def __init__(self, name):
-        self._name = name
-
-    def socket(self, kind):
-        return socket_of(self._name, "tcp" if kind == socket.SOCK_STREAM else "udp", port=None)
-
-    def run(self, command):
-        return run(*inside(self._name, *command.split()))
-
-
-SHOP = Shop(*map(Host, ("b1-host", "b1-guest", "b1-camera", "hq-host", "web")))
-OTHER_BRANCH = Host("b2-host")
+BACKUP = "203.0.113.6"
 
 
 def status(operator):
-    return operator.browser.get_json("/api/v1/wan/lan-status/?gateway=b1-gw")
+    return operator.get("wan/lan-status/?gateway=b1-gw")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def built(operator):
     shop.build(operator, "b1-gw", {"interface": "lan1"}, {"interface": "lan2"})
     wait_until(
@@ -52,7 +38,9 @@ def built(operator):
         "the networks and the forward work",
         every_s=0.3,
     )
-    return operator
+    yield operator
+    for host in (SHOP.staff, SHOP.guest, SHOP.camera):
+        host.run("ip address flush dev eth0 scope global")
 
 
 def test_hosts_get_leases_and_names_guests_only_the_internet_and_the_camera_is_public(built):
@@ -134,7 +122,7 @@ def proxied_connection():
 
 def unplug_the_headquarters_lan(operator):
     def alarms():
-        return [row["words"] for row in operator.browser.rows("/api/v1/alarms/?kind=wan.lan_fault")]
+        return [row["words"] for row in operator.rows("alarms/?kind=wan.lan_fault")]
 
     ip("hq-host", "link set eth0 down")
     try:
@@ -148,22 +136,24 @@ def unplug_the_headquarters_lan(operator):
 
 
 @needs_bird
-def test_without_the_portal_a_branch_moves_to_its_second_headquarters_and_then_breaks_out(built):
+def test_without_the_portal_a_branch_moves_to_its_second_headquarters_and_then_breaks_out(bed, built):
     operator, staff = built, shop.join(SHOP.staff, "02:00:00:00:01:07", "till", wait_until).address
     shop.join(SHOP.camera, shop.CAMERA_MAC, "ipcam", wait_until)
-    operator.join("dc-gw", operator.add_site("/wan/sites/add/?headquarters", name="dc"))
+    add_machines("dc-gw")
+    attach("dc-gw", "wan1", f"{BACKUP}/30", "net", "dc", "203.0.113.5")
+    bed.enrol("dc-gw", operator.add_device("/wan/sites/add/?headquarters", name="dc"))
     operator.call("wan/gateway-routing", gateway="hq-gw", connects_branches=True)
     operator.call("wan/bgp-neighbours", gateway="hq-gw", address=HOSTS["hq"], remote_as=65001)
     operator.change_pair("b1", internet_access="headquarters")
-    (end,) = operator.browser.rows("/api/v1/inventory/interfaces/?device=dc-gw")
+    (end,) = operator.rows("inventory/interfaces/?device=dc-gw")
     for site in ("b1", "b2"):
         operator.submit(
             f"/wan/gateways/{site}-gw/headquarters/add/",
             endpoint=end["id"],
             remote_prefixes="10.20.0.0/24",
         )
-    operator.LINK_COUNT = 6
     operator.wait_up()
+    assert len(operator.states()) == 6
 
     def wait_for(public, reaches_branch, what):
         began_s = time.monotonic()

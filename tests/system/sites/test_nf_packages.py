@@ -1,91 +1,57 @@
 """NF packages that are installed only on a device, whose agent runs from the portal's archive."""
 
-import html
-import json
 import os
-import re
 import shutil
-import signal
-import sys
-from pathlib import Path
 from urllib.parse import urljoin
 
 import pytest
 from playwright.sync_api import expect
 
 from apps.wan.engine.pair_verdict import WORKING
-from nfvportal.plane.jit.directory import cache_directory
 from tests import CHECKOUT
-from tests.bed.agents import TRAFFIC
-from tests.bed.network import PREFIX, inside, run, shop_wire, unplugged
+from tests.bed.agents import with_packages
+from tests.bed.boxes import BOX_WEB, cable_box, enrol_box
+from tests.bed.faults import unplugged
+from tests.bed.network import inside
 from tests.bed.pages import watched_page
+from tests.bed.processes import run
+from tests.bed.traffic import mirrored
 from tests.support.chromium import chromium, chromium_path
 from tests.support.nf_packages import BROKEN, FAULTY, Environment, write_distribution
 from tests.support.waiting import wait_until
-from tests.system.boxes.test_chains import BOX, CLOSED, OPEN, deploy, seen_as, submit, wait_ready
+from tests.system.chain_checks import CLOSED, OPEN
 
 DEVICE, LINK = "edge", "b2-dsl"
 
 
 def answers(port):
-    return bool(seen_as(f"{DEVICE}-client", port, "10.1.0.20"))
-
-
-def rows_with(operator, path, text):
-    return wait_until(
-        lambda: [row for row in operator.browser.rows(f"/api/v1/{path}") if text in str(row)],
-        f"{path} has {text}",
-        every_s=0.3,
-    )
-
-
-def restart_agent(operator, device=DEVICE):
-    def processes():
-        return run("ip", "netns", "pids", f"{PREFIX}{device}").split()
-
-    commands = {pid: Path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1] for pid in processes()}
-    ((pid, command),) = [one for one in commands.items() if "nfvportal.agent" in one[1]]
-    os.kill(int(pid), signal.SIGINT)  # with SIGTERM, its NFs would keep running
-    wait_until(lambda: not processes(), "the agent ends")
-    archive = operator._folder / device / "agent.zip"
-    operator.start(device, "env", *variables(Path(command[0])), f"PYTHONPATH={archive}", *command)
-
-
-def variables(python):
-    """Return arguments for ``env``. Outside the checkout, Python finds the archive first."""
-    return [
-        "--chdir=/",
-        f"PATH={python.parent}:{os.environ['PATH']}",
-        f"NFV_CACHE_DIR={cache_directory()}",
-        f"NFV_PROGRAMS_FOLDER={python.parents[1]}",
-    ]
+    return bool(mirrored(f"{DEVICE}-client", BOX_WEB, port))
 
 
 @pytest.fixture(scope="module", autouse=True)
-def edge(operator, tmp_path_factory):
+def edge(file_bed, tmp_path_factory):
     """The packages are installed while the agent runs."""
+    bed, operator = file_bed, file_bed.operator
     environment = Environment(tmp_path_factory.mktemp("edge"))
-    shop_wire(DEVICE, 50)
-    operator.start(f"{DEVICE}-web", sys.executable, str(TRAFFIC), "mirror")
-    page = submit(operator, "/chains/classifiers/add/", **BOX | {"site": DEVICE, "name": DEVICE})
-    line = html.unescape(re.search(r'data-enrolment="[^"]+">([^<]+)<', page)[1])
-    operator.join(DEVICE, line, *variables(environment.python))
-    device = wait_ready(operator, DEVICE)
+    cable_box(DEVICE)
+    bed.serve(f"{DEVICE}-web", "mirror")
+    enrol_box(bed, DEVICE, *with_packages(environment.python))
+    device = operator.wait_attached(DEVICE)
     (environment.python.parents[1] / "search.yaml").write_text("extends: ngrep\ntype: search\n")
     write_distribution(environment.packages, {"passive": FAULTY["passive"], "no_import": BROKEN["no_import"]})
-    environment.install(CHECKOUT / "examples/link_guard")
-    rows_with(operator, "chains/nf-types/", "link_guard")
+    bed.outside(environment.install, CHECKOUT / "examples/link_guard")
+    operator.wait_rows("chains/nf-types/", "link_guard")
     yield environment
-    submit(operator, f"/chains/classifiers/{device}/remove/")
+    operator.detach(device)
 
 
 @pytest.fixture
-def page(operator):
+def page(bed):
     if chromium_path() is None:
         pytest.skip("needs Chromium")
-    with chromium() as browser, watched_page(browser, operator.portal.url) as watched:
+    with chromium() as browser, watched_page(browser, bed.portal.url) as watched:
         watched.expected += ["status of 400", "Cross-Origin-Opener-Policy"]
-        watched.log_in("admin", operator.portal.password, then="/chains/catalogue/")
+        watched.log_in("admin", bed.portal.password, then="/chains/catalogue/")
         yield watched.page
 
 
@@ -106,61 +72,57 @@ def create_in_editor(page, url):
     page.wait_for_url("**/chains/guarded/")
 
 
-def test_the_example_follows_a_wan_link(operator, page):
+def test_the_example_follows_a_wan_link(bed, operator, page):
     expect(page.locator('tr[data-type="link_guard"]')).to_contain_text("nfvportal-link-guard 1.0.0")
     expect(page.locator("#load-errors")).to_contain_text("No module named 'a_missing_library'")
-    create_in_editor(page, operator.portal.url)
-    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/guarded/plan')['plan']}/apply")
+    create_in_editor(page, bed.portal.url)
+    operator.apply("guarded")
     wait_until(lambda: answers(CLOSED), "the NF learns that the link is up")
     with unplugged(DEVICE, "mgmt"):
-        restart_agent(operator)
+        bed.restart_with_nfs(DEVICE)
         wait_until(lambda: answers(CLOSED), "the view keeps its value without the portal")
 
     wait_until(lambda: operator.states()["b2-fiber"] in WORKING, "the other link works", every_s=0.2)
-    _, drain = operator.post("/api/v1/interfaces/actions/wan.drain_link/", {"link": LINK})
+    drain = operator.post("interfaces/actions/wan.drain_link/", {"link": LINK})
     wait_until(
-        lambda: not answers(CLOSED) and operator.browser.rows("/api/v1/chains/chains/guarded/alerts/"),
+        lambda: not answers(CLOSED) and operator.rows("chains/chains/guarded/alerts/"),
         "bulk traffic is blocked",
     )
     wait_until(lambda: answers(OPEN), "other traffic passes")
-    rows_with(operator, "events/?type=chains.nf_event", "bulk_blocked")
+    operator.wait_rows("events/?type=chains.nf_event", "bulk_blocked")
     page.get_by_role("tab", name="Counters").click()
     expect(page.locator("#nf-counters")).to_contain_text("blocked_packets")
-    operator.post(f"/api/v1/interfaces/runs/{json.loads(drain)['id']}/undo/", {})
+    operator.post(f"interfaces/runs/{drain['id']}/undo/", {})
     operator.run_job("chains/chains/guarded/remove")
 
 
 def test_faulty_nfs_are_contained_and_named(operator):
     reasons = {"write": "writes dst_port", "raise": "raised KeyError", "crash": "crashed", "hang": "hung"}
     nfs = [{"name": fault, "type": "passive", "params": {"fault": fault}} for fault in reasons]
-    operator.post(
-        "/api/v1/chains/chains/", {"name": "faulty", "attachment": DEVICE, "rate_pps": 100, "nfs": nfs}
-    )
-    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/faulty/plan')['plan']}/apply")
+    operator.post("chains/chains/", {"name": "faulty", "attachment": DEVICE, "rate_pps": 100, "nfs": nfs})
+    operator.apply("faulty")
     wait_until(lambda: answers(CLOSED), "even the traffic that they fail on passes these passive NFs")
     wait_until(lambda: answers(OPEN), "other traffic passes")
     for name, reason in reasons.items():
-        rows_with(operator, "alarms/", f"{name} (passive) on {DEVICE} {reason}")
+        operator.wait_rows("alarms/", f"{name} (passive) on {DEVICE} {reason}")
     operator.run_job("chains/chains/faulty/remove")
 
 
 @pytest.mark.skipif(not shutil.which("ngrep"), reason="needs ngrep")
 def test_a_manifest_on_the_device_becomes_a_type(operator):
-    deploy(operator, "searched", DEVICE, {"search": {"pattern": "one-box-marker"}})
+    operator.deploy("searched", DEVICE, {"search": {"pattern": "one-box-marker"}})
     alerts = "/api/v1/chains/chains/searched/alerts/"
-    wait_until(lambda: answers(OPEN) and operator.browser.rows(alerts), "it reports a match", every_s=0.3)
+    wait_until(lambda: answers(OPEN) and operator.rows(alerts), "it reports a match", every_s=0.3)
     operator.run_job("chains/chains/searched/remove")
 
 
 @pytest.mark.skipif(not shutil.which("dig"), reason="needs dig")
-def test_a_rule_acts_on_the_domain_that_the_dns_filter_blocked(operator, edge):
-    edge.install(CHECKOUT / "examples/dns_filter")
-    rows_with(operator, "chains/nf-types/", "dns_filter")
+def test_a_rule_acts_on_the_domain_that_the_dns_filter_blocked(bed, operator, edge):
+    bed.outside(edge.install, CHECKOUT / "examples/dns_filter")
+    operator.wait_rows("chains/nf-types/", "dns_filter")
     nf = {"name": "dns", "type": "dns_filter", "params": {"domains": ["ads.example"]}}
-    operator.post(
-        "/api/v1/chains/chains/", {"name": "dns", "attachment": DEVICE, "rate_pps": 100, "nfs": [nf]}
-    )
-    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/dns/plan')['plan']}/apply")
+    operator.post("chains/chains/", {"name": "dns", "attachment": DEVICE, "rate_pps": 100, "nfs": [nf]})
+    operator.apply("dns")
     rule = {
         "name": "trackers",
         "event": "chains.nf_event",
@@ -168,24 +130,24 @@ def test_a_rule_acts_on_the_domain_that_the_dns_filter_blocked(operator, edge):
         "action": "chains.hold_changes",
         "arguments": {"reason": "looked up {details.domain}"},
     }
-    path = f"/api/v1/automation/rules/{json.loads(operator.post('/api/v1/automation/rules/', rule)[1])['id']}"
+    path = f"/api/v1/automation/rules/{operator.post('/api/v1/automation/rules/', rule)['id']}"
     operator.post(f"{path}/enable/", {})
     assert "NXDOMAIN" in run(*inside(f"{DEVICE}-client", "dig", "-r", "@10.1.0.20", "tracker.ads.example"))
-    (held,) = rows_with(operator, "interfaces/runs/", "looked up tracker.ads.example")
+    (held,) = operator.wait_rows("interfaces/runs/", "looked up tracker.ads.example")
     operator.post(f"{path}/disable/", {})
-    operator.post(f"/api/v1/interfaces/runs/{held['id']}/undo/", {})
+    operator.post(f"interfaces/runs/{held['id']}/undo/", {})
     operator.run_job("chains/chains/dns/remove")
 
 
 def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
     code, metadata = edge.packages / "faulty_nfs.py", edge.packages / "faulty-1.0.dist-info/METADATA"
     working = code.read_text()
-    deploy(operator, "upgraded", DEVICE, {"passive": {}})
+    operator.deploy("upgraded", DEVICE, {"passive": {}})
     try:
         code.write_text("import a_missing_library\n")
         metadata.write_text(metadata.read_text().replace("1.0", "1.1"))
         os.utime(edge.packages)  # as pip's new folder does
-        rows_with(operator, "alarms/", "keeps running faulty 1.0")
+        operator.wait_rows("alarms/", "keeps running faulty 1.0")
         page.reload()
         expect(page.locator('tr[data-type="passive"]')).to_contain_text(
             "runs faulty 1.0; faulty 1.1 is installed"
@@ -195,12 +157,12 @@ def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
         os.utime(edge.packages)
 
     def passive():
-        servers = operator.browser.get_json("/api/v1/chains/installed-types/")["servers"]
+        servers = operator.get("chains/installed-types/")["servers"]
         return next(one for server in servers for one in server["types"] if one["name"] == "passive")
 
     wait_until(lambda: not passive()["error"], "the correction is seen", every_s=0.3)
     assert passive()["running"] == [{"instance": "upgraded/passive", "source": "faulty 1.0"}]
-    operator.run_job(f"chains/plans/{operator.run_job('chains/chains/upgraded/plan')['plan']}/apply")
+    operator.apply("upgraded")
     wait_until(lambda: passive()["running"][0]["source"] == "faulty 1.1", "the new version runs", every_s=0.3)
     assert answers(OPEN)
     operator.run_job("chains/chains/upgraded/remove")
@@ -210,5 +172,5 @@ def test_a_deployment_fails_if_its_nf_does_not_start(operator):
     with pytest.raises(
         AssertionError, match=r"rejected/passive did not start: params\.at_start: is not acceptable"
     ):
-        deploy(operator, "rejected", DEVICE, {"passive": {"at_start": "reject"}})
-    wait_ready(operator, DEVICE)
+        operator.deploy("rejected", DEVICE, {"passive": {"at_start": "reject"}})
+    operator.wait_attached(DEVICE)

@@ -9,8 +9,6 @@ import hashlib
 import json
 import secrets
 
-from psycopg2.errors import LockNotAvailable
-
 from tests.support.mptcp_scene import capture_of, whole
 from tests.support.receivers import HANG
 from tests.support.waiting import wait_until
@@ -21,7 +19,7 @@ LINK = "fiber"
 
 def _wait_job(portal, job_id):
     """Wait for a job, which must have succeeded at its second attempt."""
-    result = portal.chains.finish(job_id)
+    result = portal.operator.finish(job_id)
     assert portal.query("SELECT attempt FROM jobs_job WHERE id = %s", job_id) == [(2,)]
     return result
 
@@ -64,11 +62,11 @@ def upload(portal, victim, survivor):
             yield
     portal.consume(survivor, "jobs", is_on=True)
     yield
-    assert cut_name not in {row["file_name"] for row in portal.browser.rows(CAPTURES)}
+    assert cut_name not in {row["file_name"] for row in portal.operator.rows(CAPTURES)}
     repeated = _upload(portal, survivor, cut_name, content)
-    for result in (_wait_job(portal, accepted["job"]), portal.chains.finish(repeated["job"])):
+    for result in (_wait_job(portal, accepted["job"]), portal.operator.finish(repeated["job"])):
         assert (result["packet_count"], result["connection_count"]) == (24_005, 1)
-        capture = portal.browser.get_json(f"{CAPTURES}{result['capture']}/")
+        capture = portal.operator.get(f"{CAPTURES}{result['capture']}/")
         assert (capture["state"], capture["sha256"]) == ("ready", hashlib.sha256(content).hexdigest())
     for part in arriving.glob("*.part"):  # the next test waits for a new one
         part.unlink()
@@ -82,25 +80,25 @@ def _signal_classifier(portal, name):
 
 def apply(portal, victim, survivor):
     """The victim's job has begun a deployment, and waits for the classifier's agent."""
-    chains, name = portal.chains, f"chain-{secrets.token_hex(4)}"
+    operator, name = portal.operator, f"chain-{secrets.token_hex(4)}"
     portal.consume(victim, "jobs", is_on=True)
     portal.consume(survivor, "jobs", is_on=False)
     nfs = [{"name": "monitor", "type": "monitor"}]
     match = {"dst": "10.9.0.0/24", "proto": "udp"}
-    chains.send(
+    operator.send(
         "POST",
-        "chains/",
+        "chains/chains/",
         {"name": name, "rate_pps": 100, "slo_p99_ms": 500, "match": match, "nfs": nfs},
         status=201,
     )
-    plan = chains.plan(name)
+    plan = operator.plan(name)
 
     def statuses():
-        return [row["status"] for row in chains.get(f"deployments/?chain={name}")["results"]]
+        return [row["status"] for row in operator.get(f"chains/deployments/?chain={name}")["results"]]
 
     _signal_classifier(portal, "STOP")
     try:
-        job_id = chains.start(f"plans/{plan['id']}/apply/")
+        job_id = operator.start_job(f"chains/plans/{plan['id']}/apply/")
         wait_until(lambda: statuses() == ["applying"], "the deployment begins", every_s=0.1)
         yield
     finally:
@@ -108,18 +106,18 @@ def apply(portal, victim, survivor):
     portal.consume(survivor, "jobs", is_on=True)
     yield
     assert _wait_job(portal, job_id)["epoch"] == 1
-    (deployment,) = chains.get(f"deployments/?chain={name}")["results"]
+    (deployment,) = operator.get(f"chains/deployments/?chain={name}")["results"]
     assert deployment["status"] == "live"
     emitted = {(device, event) for device, event, _ in portal.emitted_events()}
     assert ("dc-classifier", "chains.epoch_active") in emitted
-    chains.finish(chains.start(f"chains/{name}/remove/"))
+    operator.run_job(f"chains/chains/{name}/remove/")
 
 
 def failover(portal, victim, survivor):
     """The gateways have failed over; the victim has received their events, but not stored or acknowledged them."""
 
     def state():
-        return {row["name"]: row["state"] for row in portal.browser.rows("/api/v1/wan/links/")}[LINK]
+        return {row["name"]: row["state"] for row in portal.operator.rows("wan/links/")}[LINK]
 
     wait_until(lambda: state() == "up", f"{LINK} is up", every_s=0.2)
     notified_count = len(portal.listener.got)
@@ -139,14 +137,14 @@ def failover(portal, victim, survivor):
     yield
 
     def recorded():
-        rows = portal.browser.rows("/api/v1/wan/failovers/")
+        rows = portal.operator.rows("wan/failovers/")
         return [
             sorted(row["reported_by"]) for row in rows if row["link"] == LINK and row["restored_at_s"] is None
         ]
 
     wait_until(lambda: recorded() == [["gw-a", "gw-b"]], "one failover is recorded", every_s=0.5)
     wait_until(
-        lambda: LINK not in portal.browser.get_json("/api/v1/wan/map/")["mapping"].values(),
+        lambda: LINK not in portal.operator.get("wan/map/")["mapping"].values(),
         "the subnet map avoids the link",
         every_s=0.5,
     )
@@ -156,16 +154,7 @@ def failover(portal, victim, survivor):
     assert LINK in json.loads(body)["text"]
     portal.lab.clear(LINK)
     wait_until(lambda: not recorded(), "the restoration is recorded", every_s=0.5)
-    wait_until(lambda: _alarms_delete(portal), "the alarms are deleted")
-
-
-def _alarms_delete(portal):
-    """Spare the next test the minute until the alarm closes. Gives way to the portal before a deadlock is detected."""
-    try:
-        portal.query("SET lock_timeout = 100; TRUNCATE alarms_alarm, alarms_incident CASCADE")
-    except LockNotAvailable:
-        return False
-    return True
+    survivor.portal.forget_alarms()
 
 
 def notification(portal, victim, survivor):
@@ -173,7 +162,7 @@ def notification(portal, victim, survivor):
     portal.consume(survivor, "notices", is_on=False)
     notified_count = len(portal.listener.got)
     portal.listener.answers.append(HANG)
-    portal.post(f"/api/v1/notifications/recipients/{portal.recipient}/test/", {}, 202)
+    portal.operator.post(f"notifications/recipients/{portal.recipient}/test/", {}, status=202)
     wait_until(lambda: len(portal.listener.got) > notified_count, "the victim sends it")
     yield
     portal.consume(survivor, "notices", is_on=True)

@@ -1,34 +1,29 @@
 """One portal on two servers for all tests of this folder."""
 
 import contextlib
-import os
-import tempfile
-from pathlib import Path
 
 import pytest
 
 from apps.mptcp import engine
-from nfvportal.lab.isolation import probe_isolation
 from nfvportal.plane.jit.builds import is_ready
+from tests.bed.network import private_namespaces
+from tests.bed.portal import portal_folder
+from tests.bed.processes import Processes
 from tests.support.rack import loops_ensure
 from tests.support.receivers import Listener
 from tests.support.waiting import wait_until
-from tests.system.two_servers.network import Processes, private_network
 from tests.system.two_servers.servers import TwoServers
 
 
 @pytest.fixture(scope="package")
 def two_servers():
-    if os.geteuid() != 0 or probe_isolation():
-        pytest.skip("needs root, and permission to create namespaces")
     loops_ensure()
     wait_until(
         lambda: is_ready(engine.KERNEL_SET), "the capture decoders are compiled", every_s=1, within_s=900
     )
     with contextlib.ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="nfvtwo-")))
-        folder.chmod(0o755)  # PostgreSQL under its own user must reach its data below
-        stack.enter_context(private_network())
+        folder = stack.enter_context(portal_folder())
+        stack.enter_context(private_namespaces())
         listener = Listener()
         stack.callback(listener.end)
         portal = TwoServers(stack.enter_context(Processes(folder)), listener)

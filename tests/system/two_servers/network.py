@@ -9,44 +9,42 @@ host name namespace, and its own tmpfs for its data directory and temporary file
 
 import base64
 import contextlib
-import os
 import secrets
 import shutil
 import signal
-import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import yaml
 
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.topology import TOPOLOGIES
-from nfvportal.linux.syscalls import inside_network, new_network
 from nfvportal.supervise.paths import Paths
 from nfvportal.supervise.postgres import postgres_plan
-from nfvportal.supervise.tether import tether
 from nfvportal.supervise.valkey import valkey_answers, valkey_argv, valkey_find
 from tests import CHECKOUT
-from tests.bed.portal import OWN_NAMES
+from tests.bed.network import MANAGEMENT, PORTAL_ADDRESS
+from tests.bed.portal import MANAGE, WholePortal, portal_environment
+from tests.bed.processes import Processes, end, run
 from tests.support.services import POSTGRES_TEST_SETTINGS
 from tests.support.template import tables_copy
 from tests.support.waiting import wait_until
 
-CORE = "10.255.8.1"
+CORE = PORTAL_ADDRESS
 URL = f"http://{CORE}:8080/"
 WEBHOOK_URL = f"http://{CORE}:8090/hook"
 DATABASE_URL = f"postgresql://nfvportal@{CORE}:5432/nfvportal"
 VALKEY_URL = f"redis://{CORE}:6379/0"
 PORT = 8000
+OWN_PIDS = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh")
 NGINX = """
 daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr; events {{}}
 http {{
     access_log off; client_body_temp_path {folder}; proxy_temp_path {folder}; fastcgi_temp_path {folder};
     uwsgi_temp_path {folder}; scgi_temp_path {folder};
-    upstream portal {{ server 10.255.8.2:8000 max_fails=0; server 10.255.8.3:8000 max_fails=0; }}
+    upstream portal {{ server 10.255.7.2:8000 max_fails=0; server 10.255.7.3:8000 max_fails=0; }}
     server {{
-        listen 10.255.8.1:8080; listen unix:{folder}/portal.sock;
+        listen 10.255.7.1:8080; listen unix:{folder}/portal.sock;
         location / {{
             proxy_pass http://portal; proxy_connect_timeout 1s; proxy_read_timeout 90s; proxy_http_version 1.1;
             proxy_set_header Host $http_host;
@@ -54,56 +52,15 @@ http {{
         }}
     }}
     server {{
-        listen 10.255.8.1:8090;
+        listen 10.255.7.1:8090;
         location / {{ proxy_pass http://127.0.0.1:{webhook_port}; proxy_set_header X-Sender $remote_addr; }}
     }}
 }}
 """
 
 
-def run(*command):
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    assert done.returncode == 0, f"{command}: {done.stderr}"
-    return done.stdout
-
-
 def ip(words):
     run("ip", *words.split())
-
-
-@contextlib.contextmanager
-def private_network() -> Iterator[None]:
-    """Move this thread, and all that it starts, into a new network with a bridge."""
-    namespace = new_network()
-    try:
-        with inside_network(namespace):
-            ip("link set lo up")
-            ip("link add core up address 02:00:00:00:08:01 type bridge")
-            ip(f"address add {CORE}/24 dev core")
-            yield
-    finally:
-        os.close(namespace)
-
-
-class Processes(contextlib.ExitStack):
-    """Starts processes that end with the block, or with the test run."""
-
-    def __init__(self, folder: Path) -> None:
-        super().__init__()
-        self.folder = folder
-
-    def start(self, name, argv, *, stop=signal.SIGKILL, **options):
-        with self.log(name).open("ab") as log:
-            process = subprocess.Popen(
-                argv, stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, start_new_session=True,
-                preexec_fn=tether(stop), **{"cwd": CHECKOUT, **options},
-            )  # fmt: skip
-        self.callback(process.wait, timeout=120)
-        self.callback(process.send_signal, stop)
-        return process
-
-    def log(self, name) -> Path:
-        return self.folder / f"{name}.out"
 
 
 class Server:
@@ -111,23 +68,25 @@ class Server:
 
     def __init__(self, name: str, number: int, processes: Processes, environment: dict[str, str]) -> None:
         self.name = name
-        self.address = f"10.255.8.{number}"
+        self.address = f"10.255.7.{number}"
         self.disk = processes.folder / f"{name}-disk"
-        self.environment = {**environment, "NFV_STATE_DIR": f"{self.disk}/state", "TMPDIR": str(self.disk)}
-        self._processes = processes
-        self._up: subprocess.Popen[bytes] | None = None
-        self._output_from = 0
         self.disk.mkdir()
         boot = f"mount -t tmpfs tmpfs {self.disk} && hostname {name} && echo booted && exec sleep infinity"
         self._machine = processes.start(name, ["unshare", "--net", "--mount", "--uts", "sh", "-c", boot])
-        wait_until(lambda: "booted" in self.output(), f"{name} has its namespaces")
+        wait_until(lambda: "booted" in processes.log(name).read_text(), f"{name} has its namespaces")
         mac = f"02:00:00:00:08:0{number}"
         ip(f"link add {name} type veth peer name eth0 address {mac} netns {self._machine.pid}")
-        ip(f"link set {name} master core up")
+        ip(f"link set {name} master {MANAGEMENT} up")
         # Without ARP failures, a vanished server is as silent as one behind a router.
-        ip(f"neighbour add {self.address} lladdr {mac} dev core nud permanent")
+        ip(f"neighbour add {self.address} lladdr {mac} dev {MANAGEMENT} nud permanent")
         for words in ("link set lo up", "link set eth0 up", f"address add {self.address}/24 dev eth0"):
             run(*self.inside("ip", *words.split()))
+        (folder := processes.folder / name).mkdir()
+        own = {"NFV_STATE_DIR": f"{self.disk}/state", "TMPDIR": str(self.disk)}
+        self.portal = WholePortal(
+            folder, program=self.inside(*OWN_PIDS, *MANAGE), environment=environment | own
+        )
+        processes.callback(lambda: self.portal.process and end(self.portal.process, signal.SIGKILL))
 
     def inside(self, *command: str) -> list[str]:
         return [
@@ -146,46 +105,19 @@ class Server:
         """Return a path as this server sees it."""
         return Path(f"/proc/{self._machine.pid}/root{path}")
 
-    def output(self) -> str:
-        return self._processes.log(self.name).read_text(errors="replace")[self._output_from :]
-
-    @property
-    def is_running(self) -> bool:
-        return self._up is not None and self._up.poll() is None
-
     def start(self, **changes: str) -> bool:
         """Start the portal; return whether it became ready."""
-        ip(f"link set {self.name} master core")
-        self._output_from += len(self.output())
-        up = [sys.executable, "manage.py", "up", "--host", self.address, "--port", str(PORT)]
-        apart = [
-            "unshare",
-            "--pid",
-            "--fork",
-            "--kill-child",
-            "--mount-proc",
-            "sh",
-            "-c",
-            '"$@"; exit $?',
-            "sh",
-        ]
-        self._up = self._processes.start(self.name, self.inside(*apart, *up), env=self.environment | changes)
-        wait_until(
-            lambda: "Ctrl-C" in self.output() or not self.is_running,
-            f"{self.name} starts",
-            every_s=0.1,
-            within_s=300,
-        )
-        return self.is_running
+        ip(f"link set {self.name} master {MANAGEMENT}")
+        self.portal.spawn("--host", self.address, "--port", str(PORT), **changes)
+        return self.portal.wait_ready()
 
     def kill(self, *, silently: bool) -> None:
         """SIGKILL all processes at once; ``silently`` pulls the cable first, so no peer sees a connection close."""
         if silently:
             ip(f"link set {self.name} nomaster")
-        assert self._up is not None
         assert len(self._pids()) > 10
-        self._up.kill()  # its child is the init of the PID namespace
-        self._up.wait()
+        self.portal.process.kill()  # its child is the init of the PID namespace
+        self.portal.process.wait()
         wait_until(lambda: not self._pids(), f"no process of {self.name} is left")
 
     def _pids(self) -> set[int]:
@@ -200,7 +132,7 @@ class Server:
 
 def shared_environment() -> dict[str, str]:
     """Return the settings that all servers have in common."""
-    return {name: value for name, value in os.environ.items() if name not in OWN_NAMES} | {
+    return portal_environment() | {
         "DATABASE_URL": DATABASE_URL,
         "VALKEY_URL": VALKEY_URL,
         "SECRET_KEY": secrets.token_urlsafe(50),
@@ -218,7 +150,7 @@ def shared_start(processes: Processes, webhook_port: int) -> None:
     postgres = postgres_plan(paths, {})
     tables_copy(postgres)
     postgres.initialise()
-    (folder / "hba.conf").write_text("local all all trust\nhost all all 10.255.8.0/24 trust\n")
+    (folder / "hba.conf").write_text("local all all trust\nhost all all 10.255.7.0/24 trust\n")
     options = {**POSTGRES_TEST_SETTINGS, "listen_addresses": CORE, "hba_file": str(folder / "hba.conf")}
     processes.start(
         "postgres", postgres.argv(options, "QUIT"), stop=signal.SIGQUIT, cwd="/", user=postgres.user_id

@@ -2,10 +2,8 @@
 
 import contextlib
 import http.client
-import json
 from collections import Counter
 from datetime import UTC, datetime
-from types import SimpleNamespace
 
 import psycopg2
 import redis
@@ -13,14 +11,15 @@ from celery import Celery
 from prometheus_client.parser import text_string_to_metric_families
 
 from nfvportal.workers.scheduler import LEASE_KEY
-from tests.bed.portal import PASSWORD, PATIENCE
-from tests.support.chain_operator import ChainOperator
+from tests.bed.client import Operator
+from tests.bed.portal import PATIENCE
+from tests.bed.processes import Processes, log_ends
 from tests.support.commands import Commands
 from tests.support.journal import journal_of
 from tests.support.receivers import Listener
 from tests.support.waiting import wait_until
 from tests.system.two_servers import network
-from tests.system.two_servers.network import CORE, DATABASE_URL, PORT, URL, VALKEY_URL, Processes, Server
+from tests.system.two_servers.network import CORE, DATABASE_URL, PORT, URL, VALKEY_URL, Server
 
 
 class TwoServers:
@@ -41,7 +40,7 @@ class TwoServers:
     def start(self) -> None:
         network.shared_start(self.processes, self.listener.server.server_port)
         self.valkey = self.processes.enter_context(redis.Redis.from_url(VALKEY_URL))
-        assert self.busy.start(), self.busy.output()
+        assert self.busy.start(), self.busy.portal.output()
         topology = network.topology_write(self.processes.folder)
         commands = Commands(
             self._environment | {"NFV_STATE_DIR": str(self.agents.parent), "LAB_TOPOLOGY": topology}
@@ -53,19 +52,13 @@ class TwoServers:
                 assert done.returncode == 0, done.stdout + done.stderr
         self.lab = network.lab_start(self.processes, topology, self.agents)
         # One login, on the first server, serves all tests.
-        self.chains = ChainOperator(SimpleNamespace(url=URL, password=PASSWORD.search(self.busy.output())[1]))
-        self.browser = self.chains.browser
+        self.operator = Operator(URL, self.busy.portal.password)
         recipient = {
             "name": "noc", "address": network.WEBHOOK_URL, "secret": "s" * 16, "severity": "warning", "delay_s": 0,
             "kinds": ["wan.link_down"],
         }  # fmt: skip
-        self.recipient = self.post("/api/v1/notifications/recipients/", recipient, 201)["id"]
+        self.recipient = self.operator.post("notifications/recipients/", recipient, status=201)["id"]
         self.wait_agents(since=datetime.fromtimestamp(0, UTC))
-
-    def post(self, path, body, expected):
-        status, _, content = self.browser.request("POST", path, json.dumps(body).encode(), "application/json")
-        assert status == expected, content
-        return json.loads(content)
 
     def other(self, server: Server) -> Server:
         (found,) = set(self.servers.values()) - {server}
@@ -82,7 +75,7 @@ class TwoServers:
         return wanted, other
 
     def _ensure(self, server: Server) -> None:
-        assert server.is_running or server.start(), server.output()
+        assert server.portal.is_running or server.start(), server.portal.output()
 
     def kill(self, server: Server, *, silently: bool) -> datetime:
         """Kill a server; return a time after its last write."""
@@ -102,13 +95,7 @@ class TwoServers:
         wait_until(lambda: not self.query(late, since), "all agents are connected", every_s=0.2)
 
     def query(self, statement, *values):
-        with (
-            contextlib.closing(psycopg2.connect(DATABASE_URL)) as connection,
-            connection,
-            connection.cursor() as cursor,
-        ):
-            cursor.execute(statement, values)
-            return cursor.fetchall() if cursor.description else []
+        return self.busy.portal.ask(statement, *values)
 
     @contextlib.contextmanager
     def locked(self, statement, *values):
@@ -131,8 +118,8 @@ class TwoServers:
         """Begin a request to one server, past the load balancer, with the session of the login."""
         connection = http.client.HTTPConnection(server.address, PORT, timeout=120)
         connection.putrequest(method, path, skip_host=True)
-        cookies = "; ".join(f"{cookie.name}={cookie.value}" for cookie in self.browser.cookies)
-        own = {"Host": CORE, "Cookie": cookies, "X-CSRFToken": self.browser.cookie("nfvportal_csrf")}
+        cookies = "; ".join(f"{cookie.name}={cookie.value}" for cookie in self.operator.browser.cookies)
+        own = {"Host": CORE, "Cookie": cookies, "X-CSRFToken": self.operator.browser.cookie("nfvportal_csrf")}
         for name, value in {**own, **dict(headers)}.items():
             connection.putheader(name, value)
         connection.endheaders()
@@ -170,6 +157,5 @@ class TwoServers:
         paths = [*self.processes.folder.glob("*.out"), *self.agents.glob("*/*.log")]
         for server in self.servers.values():
             paths += server.sees(server.disk / "state" / "log").glob("[pw]*.log")
-        return "\n".join(
-            f"--- {path}\n" + "\n".join(path.read_text(errors="replace").splitlines()[-15:]) for path in paths
-        )
+            paths += server.portal.folder.glob("*.out")
+        return log_ends(paths)

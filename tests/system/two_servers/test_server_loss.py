@@ -87,5 +87,5 @@ def test_a_server_with_other_keys_does_not_start(two_servers):
     _, other = portal.arrange(portal.busy.name)
     portal.kill(other, silently=False)
     assert not other.start(SECRET_KEY="another" * 8)
-    assert "SECRET_KEY differs from the one that this database is used with" in other.output()
-    assert "Traceback" not in other.output()
+    assert "SECRET_KEY differs from the one that this database is used with" in other.portal.output()
+    assert "Traceback" not in other.portal.output()

@@ -22,7 +22,8 @@ from pathlib import Path
 from typing import Any
 
 from nfvportal.linux.syscalls import CLONE_NEWNET
-from tests.bed.network import SOCKETS, WITH_OWN_SOCKETS, run
+from tests.bed.network import SOCKETS, WITH_OWN_SOCKETS
+from tests.bed.processes import run
 from tests.device.wan.agent.tunnel_bed import HEADQUARTERS, spec_of
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until

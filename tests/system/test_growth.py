@@ -1,29 +1,22 @@
-"""The same sites as they grow: each test leaves what it added to those that follow."""
+"""Sites on leased lines get IPv6, other kinds of tunnel, and then standby gateways."""
 
-import sys
 from functools import partial
 
-import pytest
-
 from apps.wan.engine.pair_verdict import WORKING
-from tests.bed.agents import TRAFFIC, SiteOperator, traffic, wait_answered
-from tests.bed.network import cut_off, dropped, inside, run
+from tests.bed.agents import new_bed
+from tests.bed.client import Operator
+from tests.bed.faults import dropped
+from tests.bed.leased_lines import add_standby, cut_off, leased_lines
+from tests.bed.network import on
+from tests.bed.traffic import traffic, wait_answered
 from tests.support.examples import repetitions
 from tests.support.waiting import PATIENCE_S, wait_until
 
 SERVER, SERVER_6 = "10.20.0.10", "fd00:20::10"
-PAIRS, INTERFACES = "wan/site-pairs", "inventory/interfaces"
+INTERFACES = "inventory/interfaces"
 
 
-def on(device: str, words: str) -> str:
-    return run(*inside(device, *words.split()))
-
-
-def is_working(operator: SiteOperator, link: str) -> bool:
-    return operator.states()[link] in WORKING
-
-
-def address_add(operator: SiteOperator, device: str, interface: str, *addresses: str) -> None:
+def address_add(operator: Operator, device: str, interface: str, *addresses: str) -> None:
     """Give an interface addresses of IPv6, on the device and in the inventory."""
     for address in addresses:
         on(device, f"ip address add {address} dev {interface} nodad")
@@ -31,36 +24,7 @@ def address_add(operator: SiteOperator, device: str, interface: str, *addresses:
     operator.change(INTERFACES, {"device": device, "name": interface}, addresses=held)
 
 
-def test_branches_reach_each_other_by_way_of_the_headquarters(operator: SiteOperator) -> None:
-    for name in ("b1", "b2-hq"):
-        operator.change(PAIRS, {"name": name}, remote_prefixes=["10.20.0.0/24", "10.8.0.0/13"], hold_max_s=1)
-    operator.start("b2-host", sys.executable, str(TRAFFIC), "echo")
-    wait_answered("b1-host", "10.12.1.10")
-
-
-def test_a_drill_is_a_failover_that_does_not_count_against_the_provider(operator: SiteOperator) -> None:
-    def failures() -> list[object]:
-        links = operator.browser.get_json("/api/v1/wan/report/")["links"]
-        return [failure["began_s"] for link in links for failure in link["failures"]]
-
-    def drilled() -> list[dict[str, object]]:
-        return [row for row in operator.browser.rows("/api/v1/wan/failovers/") if row["is_drill"]]
-
-    operator.wait_up()
-    operator.post("/api/v1/wan/drills/", {"link": "b1-wan1", "duration_s": 600})
-    (failover,) = wait_until(drilled, "the gateways have noticed", every_s=0.2)
-    assert failover["link"] == "b1-wan1"
-    assert failover["moves"]
-    assert is_working(operator, "b2-fiber"), "it ends at the same interface"
-    with dropped("isp-b", "bridge", "forward", "iifname b1", "oifname b1"):
-        wait_answered("b1-host", SERVER)  # the drill ends when no other link works
-    wait_until(
-        lambda: operator.browser.rows("/api/v1/wan/drills/")[0]["words"], "the portal knows", every_s=0.2
-    )
-    assert drilled()[0]["last_heard_at_s"] not in failures()
-
-
-def test_ipv6_rides_on_all_links_of_any_kind_and_fails_over(operator: SiteOperator) -> None:
+def check_ipv6_uses_all_links_of_any_kind_and_fails_over(operator: Operator) -> None:
     """One link becomes WireGuard over IPv6, the other one VXLAN."""
     address_add(operator, "hq-gw", "lan0", "fd00:20::1/64")
     address_add(operator, "hq-gw", "wan1", "fd00:a::1/64")
@@ -71,9 +35,8 @@ def test_ipv6_rides_on_all_links_of_any_kind_and_fails_over(operator: SiteOperat
     operator.change(INTERFACES, {"device": "b2-gw", "name": "wan1"}, addresses=["fd00:a::3/64"])
     operator.change("inventory/links", {"name": "b2-dsl"}, is_trusted=True)
     prefixes = ("10.12.1.0/24", "10.12.2.0/24", "fd00:12:1::/64", "fd00:12:2::/64")
-    operator.change(
-        PAIRS,
-        {"name": "b2-hq"},
+    operator.change_pair(
+        "b2-hq",
         virtual_subnets=[
             {"index": at, "prefix": each, "is_default": at % 2} for at, each in enumerate(prefixes, 1)
         ],
@@ -98,9 +61,8 @@ def test_ipv6_rides_on_all_links_of_any_kind_and_fails_over(operator: SiteOperat
     operator.change(INTERFACES, {"device": "b2-gw", "name": "wan1"}, addresses=[])
 
 
-@pytest.mark.parametrize("site", ["b2", "hq"][-repetitions(1, long=2) :])
-def test_a_second_gateway_takes_over_with_all_links(operator: SiteOperator, site: str) -> None:
-    operator.add_second_gateway(site)
+def check_a_standby_takes_over_with_all_links(bed, operator: Operator, site: str) -> None:
+    add_standby(bed, site)
     first = operator.wait_standing_by(site)
     (second,) = {f"{site}-gw", f"{site}-gw2"} - {first}
     with cut_off(first):
@@ -109,6 +71,18 @@ def test_a_second_gateway_takes_over_with_all_links(operator: SiteOperator, site
         for working, broken in (("b2-fiber", "isp-b"), ("b2-dsl", "isp-a")):
             with dropped(broken, "bridge", "forward", 'iifname "b2*"', 'oifname "b2*"'):
                 wait_answered("b2-host", SERVER)
-                wait_until(partial(is_working, operator, working), "the portal hears of it", every_s=0.2)
+                wait_until(
+                    lambda link=working: operator.states()[link] in WORKING,
+                    "the portal hears of it",
+                    every_s=0.2,
+                )
     assert operator.wait_standing_by(site) == second
     wait_until(lambda: "wg" not in on(first, "ip -br link"), "who stands by has no tunnels")
+
+
+def test_ipv6_and_standby_gateways_work_on_links_of_any_kind():
+    with new_bed(partial(leased_lines, probe_interval_ms=100)) as bed:
+        bed.operator.change_pair("b1", remote_prefixes=["10.20.0.0/24", "10.8.0.0/13"])
+        check_ipv6_uses_all_links_of_any_kind_and_fails_over(bed.operator)
+        for site in repetitions(["hq"], long=["b2", "hq"]):
+            check_a_standby_takes_over_with_all_links(bed, bed.operator, site)

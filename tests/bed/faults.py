@@ -1,0 +1,73 @@
+"""Faults of networks and of the portal. Each is a context, and is cleared at its end."""
+
+import contextlib
+import os
+import signal
+from collections.abc import Iterator
+
+from tests.bed.network import inside, ip
+from tests.bed.processes import run
+
+
+@contextlib.contextmanager
+def dropped(name: str, family: str, hook: str, *rules: str) -> Iterator[None]:
+    """Drop the packets that match any of some rules of nftables."""
+    table = f"{family} bed_cut"
+    chain = f"{table} cut"
+    commands = [f"add table {table}", f"add chain {chain} {{ type filter hook {hook} priority 0; }}"]
+    run(*inside(name, "nft", "; ".join([*commands, *(f"add rule {chain} {rule} drop" for rule in rules)])))
+    try:
+        yield
+    finally:
+        run(*inside(name, "nft", "delete", "table", *table.split()))
+
+
+@contextlib.contextmanager
+def unplugged(name: str, port: str) -> Iterator[None]:
+    """Take the carrier of a port away."""
+    ip(name, f"link set {port} down")
+    try:
+        yield
+    finally:
+        ip(name, f"link set {port} up")
+
+
+def black_hole(provider):
+    """Drop everything that a provider forwards, while the carrier stays up."""
+    return dropped(provider, "inet", "forward", "")
+
+
+@contextlib.contextmanager
+def without_management(machine: str) -> Iterator[None]:
+    """Pull the cable between a machine and the portal, at the portal's end."""
+    run("ip", "link", "set", "dev", machine, "down")
+    try:
+        yield
+    finally:
+        run("ip", "link", "set", "dev", machine, "up")
+
+
+@contextlib.contextmanager
+def portal_frozen(portal):
+    """Freeze every process of a portal, parents first."""
+    with contextlib.ExitStack() as stack:
+        pids = [portal.process.pid]
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
+                stack.callback(os.kill, pid, signal.SIGCONT)
+            pids += map(int, run("ps", "-o", "pid=", "--ppid", str(pid), may_fail=True).split())
+        yield
+
+
+@contextlib.contextmanager
+def portal_down(portal):
+    """End all of the portal's processes but its databases; its supervisor starts them again afterwards."""
+    portal.process.send_signal(signal.SIGSTOP)
+    try:
+        for part, pid in portal.instance()["pids"].items():
+            if pid and part not in ("postgres", "valkey"):
+                os.kill(pid, signal.SIGKILL)
+        yield
+    finally:
+        portal.process.send_signal(signal.SIGCONT)
