@@ -3,7 +3,7 @@ SETUP := @sh nfvportal/supervise/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test test-integration test-scenarios quick test-long test-vm test-controllers lint check docs bench paper screenshots lock clean
+.PHONY: help setup run test test-integration test-scenarios test-slow quick test-long test-vm test-controllers lint check docs bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
@@ -20,25 +20,29 @@ test: ## the linters, the fast tests, and a smoke test of each app on the demo
 	$(SETUP) test
 	@exec sh tests/run.sh test
 
-test-integration: ## the slower tests of devices: agents, labs, network namespaces
+test-integration: ## tests/timing and tests/device: rates and gaps, agents and kernels
 	$(SETUP) test
 	@exec sh tests/run.sh integration
 
-test-scenarios: ## the scenarios on whole portals, and the portal's slow tests
+test-scenarios: ## tests/system and the slow unit tests
 	$(SETUP) test
 	@exec sh tests/run.sh scenarios
+
+test-slow: ## both of these in one queue, which is faster
+	$(SETUP) test
+	@exec sh tests/run.sh slow
 
 quick: ## test without mypy and the demo, and with few Hypothesis examples
 	$(SETUP) test
 	@HYPOTHESIS_PROFILE=quick exec sh tests/run.sh quick
 
-test-long: ## all three tiers, with full repetition counts and a random Hypothesis search
-	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-integration test-scenarios
+test-long: ## test and test-slow, with full repetition counts and a random Hypothesis search
+	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-slow
 
 test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power and debian12' selects some)
 	$(SETUP) test
 	$(SETUP) vm
-	@exec $(PYTHON) -m pytest -m vm -v -n 2 --dist loadgroup --no-loadscope-reorder -k '$(ONLY)' tests/external/vm
+	@exec $(PYTHON) -m pytest -v -n 2 --dist loadgroup --no-loadscope-reorder -k '$(ONLY)' tests/external/vm
 
 test-controllers: ## incidents on real OpenDaylight and etcd 3.6 and 3.7; needs Maven and Go (see tests/external/controllers/run.sh)
 	$(SETUP) test

@@ -14,6 +14,7 @@ from nfvportal.bench.steal import has_host, processors_awake
 from nfvportal.lab.launch import LabForbidden
 from tests.bed.portal import RUNNING
 from tests.support.examples import PROFILE, examples
+from tests.support.scheduling import part_of
 from tests.support.tables import empty_patiently, tables_note
 
 # No deadlines: how long an example takes depends on the machine. `make test-long` searches with new random examples.
@@ -50,7 +51,7 @@ def django_db_setup(django_db_setup: None, django_db_blocker: DjangoDbBlocker) -
 @pytest.hookimpl(wrapper=True)
 def pytest_runtestloop(session: pytest.Session) -> Generator[None, object, object]:
     """Keep virtual processors awake for the timed tests: a busy host wakes them so late that healthy links pause."""
-    is_timed = any(item.get_closest_marker("timed") for item in session.items)
+    is_timed = any(part_of(item) in ("timing", "demo") for item in session.items)
     with processors_awake() if is_timed and has_host() else nullcontext():
         return (yield)
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The test runner behind the Makefile: tests/run.sh lint|quick|test|integration|scenarios. The Makefile does the set-up first.
+# The test runner behind the Makefile: tests/run.sh lint|quick|test|integration|scenarios|slow. The Makefile does the set-up first.
 # Every step runs even if an earlier one failed; the last line names the failed steps.
 set -u
 cd "$(dirname "$0")/.."
@@ -7,36 +7,18 @@ BIN=.venv/bin
 PYTEST="$BIN/python -m pytest"
 PARALLEL='--dist loadgroup --no-loadscope-reorder -n'
 LOGS=.pytest_cache/logs
-# The tiers, as marker expressions. tests/unit/architecture/test_tiers.py checks that each test is in exactly one.
-TEST='smoke or not (slow or lab or browser or timed or scenario or background or services or vm)'
-INTEGRATION='(slow or lab or browser or timed) and not (smoke or scenario or background or services or vm)'
-SCENARIOS='(scenario or background or services) and not vm'
+# More workers than cores: many slow tests wait for a timer or a daemon.
+WORKERS=${WORKERS:-6}
 started_s=$(date +%s)
 failed=''
-background=''
 mkdir -p $LOGS
-trap 'kill -INT $background 2>/dev/null; wait; exit 130' INT TERM
+trap 'exit 130' INT TERM
 
 # step NAME COMMAND...
 step() {
     name=$1
     shift
     "$@" || failed="$failed, $name"
-}
-
-# start NAME COMMAND...: run a step in the background, until `collect NAME $!`.
-start() {
-    name=$1
-    shift
-    # A shell's background jobs ignore SIGINT, and only after that signal does pytest remove what its tests made.
-    env --default-signal=INT "$@" >"$LOGS/$name.txt" 2>&1 &
-    background="$background $!"
-}
-
-# collect NAME PID: wait for a background step and print its log.
-collect() {
-    step "$1" wait "$2"
-    cat "$LOGS/$1.txt"
 }
 
 run_fast_linters() {
@@ -51,31 +33,15 @@ run_linters() {
     step mypy $BIN/mypy
 }
 
-# start_at NICENESS NAME EXPRESSION [OPTIONS]: run tests in the background.
-start_at() {
-    # Linux shares CPU time between sessions. Only root can raise the share of one.
-    start "$2" setsid sh -c '{ echo "$0" >/proc/self/autogroup; } 2>/dev/null; exec "$@"' "$1" \
-        $PYTEST -m "$3" --junitxml "$LOGS/$2.xml" ${4:-}
+# run_tests NAME OPTIONS...: tests/support/scheduling.py defines the parts.
+run_tests() {
+    name=$1
+    shift
+    step "$name" $PYTEST --junitxml="$LOGS/$name.xml" --costs="$LOGS/$name.jsonl" "$@"
 }
 
-# start_timed NAME EXPRESSION [FOLDER]: a tier's timed tests generate traffic, so they get a larger share.
-start_timed() {
-    rm -f "$LOGS/$1.xml" "$LOGS/$1-timed.xml"
-    start_at -10 "$1-timed" "($2) and timed" ${3:-}
-}
-
-# start_background NAME EXPRESSION: tests that only compute get a smaller one. With it, a long one can take most of the tier's time.
-start_background() {
-    start_at 6 "$1" "($2) and not timed" "$PARALLEL 2 --timeout 3600"
-}
-
-# run_untimed NAME EXPRESSION [OPTIONS]
-run_untimed() {
-    step "$1" $PYTEST -m "($2) and not timed" --junitxml "$LOGS/$1.xml" ${3:-}
-}
-
-show_slowest() {
-    $BIN/python -I tests/support/durations.py "$LOGS/$1.xml" "$LOGS/$1-timed.xml" ${2:+"$LOGS/$2.xml"}
+compile_kernels() {
+    sh nfvportal/supervise/setup.sh loops
 }
 
 case "${1:-}" in
@@ -84,46 +50,36 @@ lint)
     ;;
 quick)
     run_fast_linters
-    step quick $PYTEST -m "($TEST) and not smoke" $PARALLEL 3
+    run_tests quick tests/unit --part fast $PARALLEL 3
     ;;
 test)
-    start kernels sh nfvportal/supervise/setup.sh loops
+    compile_kernels >"$LOGS/kernels.txt" 2>&1 &
     kernels=$!
     run_linters
     # Compiles the test files and creates the database template once, and not in every worker.
-    $PYTEST --collect-only >/dev/null 2>&1
-    collect kernels $kernels
-    echo 'Starting the demo for the smoke tests; their output follows when they end.'
-    # The demo needs more than one core. Beside the workers, it starves them and is starved itself.
-    start_timed test "$TEST" tests/system/demo
-    collect test-timed $!
-    run_untimed test "$TEST" "$PARALLEL 3"
-    show_slowest test
+    $PYTEST --collect-only tests/unit >/dev/null 2>&1
+    step kernels wait $kernels
+    cat "$LOGS/kernels.txt"
+    # The demo asserts rates, and needs more than one core.
+    run_tests demo tests/system/demo --part demo
+    run_tests fast tests/unit --part fast $PARALLEL 3
     ;;
 integration)
-    step kernels sh nfvportal/supervise/setup.sh loops
-    start_timed integration "$INTEGRATION"
-    collect integration-timed $!
-    # More workers than cores: many of these tests wait for a lab or a daemon.
-    run_untimed integration "$INTEGRATION" "$PARALLEL 5"
-    show_slowest integration
+    step kernels compile_kernels
+    run_tests timing tests/timing --part timing
+    run_tests device tests/device --part device $PARALLEL "$WORKERS"
     ;;
 scenarios)
-    step kernels sh nfvportal/supervise/setup.sh loops
-    # Two portals at a time. With a third, real-time agents leave the portals too little of two cores.
-    start_timed scenarios "$SCENARIOS"
-    timed=$!
-    start_background background "$SCENARIOS and background"
-    computing=$!
-    run_untimed scenarios "$SCENARIOS and scenario"
-    # The timed scenarios often wait, and end long after the others. These tests use the CPU meanwhile.
-    run_untimed services "$SCENARIOS and services" "$PARALLEL 3"
-    collect background $computing
-    collect scenarios-timed $timed
-    show_slowest scenarios services
+    step kernels compile_kernels
+    run_tests scenarios --part system --part slow $PARALLEL "$WORKERS"
+    ;;
+slow)
+    step kernels compile_kernels
+    run_tests timing tests/timing --part timing
+    run_tests queue --part system --part device --part slow $PARALLEL "$WORKERS"
     ;;
 *)
-    echo "usage: $0 lint|quick|test|integration|scenarios" >&2
+    echo "usage: $0 lint|quick|test|integration|scenarios|slow" >&2
     exit 2
     ;;
 esac

@@ -8,7 +8,7 @@ import sys
 from nfvportal.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_bulk import NARROW_MTU, compared_rows, isolated, latency_us, served_box, transfer
 from tests.device.chains.agent.appliances.bed import Machine, appliance, between
-from tests.unit.nfvportal.agent.in_namespace import ip
+from tests.device.in_namespace import ip
 
 GOAL_GBPS = 2.0
 

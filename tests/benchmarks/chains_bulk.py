@@ -28,10 +28,10 @@ from tests import CHECKOUT
 from tests.device.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
 from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC
 from tests.device.chains.agent.rack_chains import chain_of
+from tests.device.in_namespace import enter, ip
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
 from tests.unit.compatibility.history import has_release, release_extract
-from tests.unit.nfvportal.agent.in_namespace import enter, ip
 
 SIGNATURES = [
     {"name": f"s{n}", "pattern_hex": random.Random(n).randbytes(8 + n % 24).hex()} for n in range(1000)

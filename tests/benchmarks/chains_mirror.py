@@ -25,8 +25,8 @@ from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.plane.packet_socket import PacketSocket
 from tests.device.chains.agent.switch_bed import GROUP, frame_to, make_bridge, sh
+from tests.device.in_namespace import enter
 from tests.support.open_vswitch import open_vswitch, why_not
-from tests.unit.nfvportal.agent.in_namespace import enter
 
 PORTS = tuple(f"p{number}" for number in range(1, 7))
 MEMBERS = PORTS[1:5]

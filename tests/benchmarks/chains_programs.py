@@ -23,8 +23,8 @@ from nfvportal.linux.syscalls import inside_network, offloads_off, offloads_on
 from tests.benchmarks.chains_bulk import compared_rows, isolated, served_box, transfer
 from tests.benchmarks.download_mix import RULES, Downloads
 from tests.device.chains.agent.programs.program_chain import program_chain
+from tests.device.in_namespace import ip
 from tests.support.foreign import missing_tool
-from tests.unit.nfvportal.agent.in_namespace import ip
 
 SHARE_GOAL, MIX_GOAL = 0.8, 2.0
 # NICs have GRO on by default. A chain can use it; Suricata alone needs it off.

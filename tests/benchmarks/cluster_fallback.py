@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 from apps.cluster.engine.routes.planner import arborescence_routes
 from nfvportal.bench.rows import BenchOptions, Row
 from tests.device.cluster.switch_network import Faults, SwitchNetwork, connected_pairs, switch_network
+from tests.device.in_namespace import enter
 from tests.support.waiting import wait_until
 from tests.unit.cluster.engine.routes.networks import SIXTEEN_LINKS
-from tests.unit.nfvportal.agent.in_namespace import enter
 
 SET_COUNT: Final = 104
 FAILURES_MAX: Final = 8

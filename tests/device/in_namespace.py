@@ -44,7 +44,7 @@ def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
         if failure:
             pytest.fail(failure, pytrace=False)
 
-    return pytest.mark.lab(run)
+    return run
 
 
 def _failure_of(body: Callable[[], None]) -> str:

@@ -11,8 +11,8 @@ from unittest.mock import patch
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from nfvportal.inventory.agent_messages import Question
 from nfvportal.linux.trace_records import Packet
+from tests.device.in_namespace import ip_json
 from tests.support.interfaces import query
-from tests.unit.nfvportal.agent.in_namespace import ip_json
 
 PAYLOAD = b"explained?"
 ETH_P_ALL = 3

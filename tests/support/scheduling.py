@@ -1,68 +1,96 @@
-"""Pytest plugin: which tests share a worker, which start first, and which run beside the scenarios.
+"""Pytest plugin: a test's folder decides in which part of the suite it runs, and with which others.
 
-A worker runs a whole file, or all files that have the same ``xdist_group`` mark, so shared fixtures start once.
+Workers take batches from one queue, longest first. A batch is a file, or a folder of ``tests/system``, whose files
+share a portal.
 """
+
+import contextlib
+import json
+import os
+import signal
+from pathlib import Path
 
 import pytest
 from xdist.scheduler import LoadGroupScheduling
 
-LONG = {"scenario", "slow", "lab", "browser"}
-# Beginnings of paths whose slow tests only compute. One that waits for a process or a timer does not belong here.
-BACKGROUND = {
-    "architecture": "test_imports test_sizes test_tiers",
-    "chains": "engine/ management/ test_alarms test_attachments test_config test_drift test_failover test_specs"
-    " test_stacking test_telemetry",
-    "changes": "test_history test_many_sites test_tasks",
-    "cluster": "engine/ test_p4_switches test_protections test_repair_results",
-    "compatibility": "test_interfaces",
-    "mptcp": "engine/",
-    "nfvportal": "inventory/test_admin inventory/test_every_role inventory/test_ownership"
-    " inventory/test_site_removal notices/test_notices overview/ testbed/test_demo",
-    "plugins": "test_app_configuration",
-    "wan": "engine/ test_alarms test_lan.",
-}
-# Their tests run agents and labs, whose real-time threads would compete with those of the timed scenarios.
-DEVICE_FOLDERS = {"agent", "lab", "controllers"}
-_BACKGROUND = tuple(
-    f"tests/{folder}/{each}" for folder, names in BACKGROUND.items() for each in names.split()
-)
+PARTS = ("fast", "slow", "device", "demo", "system", "timing")
+DURATIONS = Path(__file__).with_name("durations.json")
+# More portals than this starve each other on two cores, and their links seem to fail.
+PORTALS_AT_ONCE = 3
+_worker_pids: list[int] = []
 
 
-def pytest_itemcollected(item):
-    marks = {mark.name for mark in item.iter_markers()}
-    if marks & (LONG | {"background", "smoke", "timed", "vm"}) != {"slow"}:
-        return
-    if item.nodeid.startswith(_BACKGROUND):
-        item.add_marker("background")
-    elif not DEVICE_FOLDERS & set(item.nodeid.partition("::")[0].split("/")):
-        item.add_marker("services")
+def part_of(item) -> str:
+    """Return a test's folder. The demo is a part of its own, and unit tests are fast or slow."""
+    if item.nodeid.startswith("tests/system/demo/"):
+        return "demo"
+    if item.nodeid.startswith("tests/unit/"):
+        return "slow" if item.get_closest_marker("slow") else "fast"
+    return item.nodeid.removeprefix("tests/").partition("/")[0]
 
 
-def unit_of(item):
-    """Return the name of the tests that one worker runs together."""
-    group = item.get_closest_marker("xdist_group")
-    return group.args[0] if group else item.path
+def batch_of(nodeid: str) -> str:
+    path = nodeid.partition("::")[0]
+    return "/".join(path.split("/")[:3]) if _has_portal(path) else path
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items):
-    """Start with the groups and then the files that have long tests, so that short ones fill the end of the run."""
-    units = {}
-    for item in items:
-        units.setdefault(unit_of(item), []).append(item)
-
-    def rank(unit):
-        marks = {mark.name for item in unit for mark in item.iter_markers()}
-        return "xdist_group" not in marks, marks.isdisjoint(LONG)
-
-    items[:] = [item for unit in sorted(units.values(), key=rank) for item in unit]
+def _has_portal(batch: str) -> bool:
+    return batch.startswith("tests/system/")
 
 
-class FileScheduling(LoadGroupScheduling):
+def pytest_addoption(parser):
+    parser.addoption("--part", action="append", choices=PARTS, help="run only these parts of the suite")
+
+
+def pytest_configure(config):
+    """Linux shares CPU time between sessions. In a common one, all workers would get as much as one daemon."""
+    if hasattr(config, "workerinput"):
+        os.setsid()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_keyboard_interrupt():
+    """Pass Ctrl-C on to the workers, which then remove what their tests made."""
+    for pid in _worker_pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGINT)
+
+
+def pytest_xdist_newgateway(gateway):
+    _worker_pids.append(gateway.remote_exec("import os; channel.send(os.getpid())").receive())
+
+
+def pytest_collection_modifyitems(config, items):
+    if parts := config.getoption("part"):
+        items[:] = [item for item in items if part_of(item) in parts]
+
+
+class BatchScheduling(LoadGroupScheduling):
+    """The first workers take the batches with a portal, and the others take none."""
+
+    def __init__(self, config, log):
+        super().__init__(config, log)
+        self._durations_s = json.loads(DURATIONS.read_text())
+
     def _split_scope(self, nodeid):
-        group = super()._split_scope(nodeid)
-        return nodeid.partition("::")[0] if group == nodeid else group
+        group = super()._split_scope(nodeid)  # the virtual machines of one release share a worker
+        return batch_of(nodeid) if group == nodeid else group
+
+    def _assign_work_unit(self, node):
+        takes_portals = node in self.nodes[:PORTALS_AT_ONCE]
+        allowed = [batch for batch in self.workqueue if takes_portals or not _has_portal(batch)]
+        if not allowed:
+            node.shutdown()
+            return
+        chosen = max(allowed, key=lambda batch: (_has_portal(batch), self._durations_s.get(batch, 0)))
+        self.workqueue.move_to_end(chosen, last=False)
+        super()._assign_work_unit(node)
+
+    def _reschedule(self, node):
+        """Assign as late as possible. A worker must know its next test before it starts its last one."""
+        if self._pending_of(self.assigned_work[node]) <= 1:
+            super()._reschedule(node)
 
 
 def pytest_xdist_make_scheduler(config, log):
-    return FileScheduling(config, log) if config.getvalue("dist") == "loadgroup" else None
+    return BatchScheduling(config, log) if config.getvalue("dist") == "loadgroup" else None

@@ -16,7 +16,6 @@ from tests.support.confined import assert_confined
 from tests.support.consensus import NAMES, servers_kill
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.scenario
 TOKENS = """
 import json
 from nfvportal.inventory.services import device_token_rotate

@@ -5,7 +5,6 @@ from contextlib import suppress
 from functools import partial
 from typing import Literal
 
-import pytest
 from playwright.sync_api import Browser, Page, expect
 from playwright.sync_api import Error as PlaywrightError
 
@@ -62,8 +61,6 @@ def cut_repair_undo(page: Page) -> None:
     expect(verdict).not_to_contain_text("cannot reach")
 
 
-@pytest.mark.scenario
-@pytest.mark.timed
 def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone(browser: Browser) -> None:
     with (
         whole_portal("--topology", "control") as portal,

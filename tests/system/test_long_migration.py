@@ -29,7 +29,6 @@ def old(tmp_path, django_db_blocker):
     installation.drop()
 
 
-@pytest.mark.scenario
 def test_up_shows_a_long_migration_and_computes_nothing_meanwhile(old):
     environment = {
         name: value for name, value in old.environment.items() if name not in ("VALKEY_URL", "NFV_RUN_DIR")

@@ -12,8 +12,6 @@ from nfvportal.supervise.portal import PortalOptions
 from tests.bed.portal import whole_portal
 from tests.support.examples import repetitions
 
-pytestmark = pytest.mark.scenario
-
 
 @pytest.mark.parametrize("name", repetitions(["wan"], long=DEFAULT_APPS))
 def test_one_app_alone(name, monkeypatch):

@@ -27,7 +27,6 @@ from tests.bed.traffic import repeating
 from tests.support.examples import examples
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.slow
 FILES = files_of(Server("localhost", {"/api/v1/mptcp/captures/": 10**9}))
 NGINX_PROGRAM = shutil.which("nginx", path=tool_path())
 NGINX_CONF = """
@@ -143,7 +142,6 @@ def operator(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> Operator:
     return Operator(machine.url, machine.portal.password)
 
 
-@pytest.mark.scenario
 def test_pages_have_style_and_no_demo(operator: Operator) -> None:
     status, headers, page = operator.browser.request("GET", "/")
     assert status == 200
@@ -154,7 +152,6 @@ def test_pages_have_style_and_no_demo(operator: Operator) -> None:
     assert "firewall" in {row["slug"] for row in operator.rows("chains/nf-types/")}
 
 
-@pytest.mark.scenario
 def test_deployment_check_is_clean(machine: Machine) -> None:
     machine.portal.manage("check", "--deploy", "--fail-level", "WARNING")
 
@@ -219,7 +216,6 @@ def fleet(machine: Machine) -> Iterator[Fleet]:
     fleet.process.communicate()
 
 
-@pytest.mark.scenario
 def test_web_processes_are_replaced_without_a_failed_request_or_a_lost_event(
     machine: Machine, fleet: Fleet, operator: RoundTrip
 ) -> None:
@@ -234,7 +230,6 @@ def test_web_processes_are_replaced_without_a_failed_request_or_a_lost_event(
     fleet.check_events()
 
 
-@pytest.mark.scenario
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a disk to fill")
 def test_a_full_disk_is_told_on_every_page_and_costs_no_event(
     machine: Machine, fleet: Fleet, operator: RoundTrip
@@ -279,7 +274,6 @@ print(
 """
 
 
-@pytest.mark.scenario
 def test_a_backup_under_load_is_the_same_portal_on_another_machine(
     machine: Machine, operator: Operator
 ) -> None:

@@ -7,8 +7,6 @@ import sys
 from contextlib import ExitStack, contextmanager
 from functools import partial
 
-import pytest
-
 from tests.bed.agents import FROM_ARCHIVE, new_bed, with_numba
 from tests.bed.faults import dropped, unplugged
 from tests.bed.internet import SHOP, WEB, shop_company
@@ -17,7 +15,6 @@ from tests.bed.processes import run
 from tests.bed.traffic import exchange, probing, seen_as, session
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
 FIRST, SECOND = GATEWAYS = "b2-gw", "b2-gw2"
 STAFF, GUEST, PHONE = map(Host, ("b2-host", "b2-guests", "b2-phones"))
 PAGE, DENIED = f"/wan/gateways/{FIRST}/", 8523

@@ -5,14 +5,11 @@ import signal
 import socket
 from pathlib import Path
 
-import pytest
-
 from nfvportal.supervise.janitor import live_groups
 from nfvportal.supervise.locks import supervisor_pid
 from nfvportal.supervise.processes import web_lives
 from tests.bed.portal import WholePortal, portal_environment, portal_folder
 
-pytestmark = pytest.mark.slow
 WORKERS = {"worker-control", "worker-engine", "worker-jobs", "worker-notices"}
 ALL_PROCESSES = {"postgres", "valkey", "web", "beat"} | WORKERS
 

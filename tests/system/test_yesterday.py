@@ -25,7 +25,6 @@ from tests.support.lan_clients import name_server
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.internet.features import Features
 
-pytestmark = pytest.mark.lab
 OUTAGE_S, RATES_BPS, DENIED = 180, {"download_bps": 8_000_000, "upload_bps": 4_000_000}, 8631
 MACS, STATIC = {"till": "02:00:00:00:01:07", "desk": "02:00:00:00:02:07"}, "10.11.1.20"
 TILL, SERVER = SHOP.staff, SHOP.headquarters_host
@@ -213,7 +212,6 @@ def test_an_outage_counts_in_full_although_the_portal_was_stopped(sites, past):
     assert outage["ended_s"] - outage["began_s"] == pytest.approx(past.outage_s, abs=10)
 
 
-@pytest.mark.browser
 def test_three_pages_lead_from_a_name_to_each_cause(whole_bed, sites, past):
     expected = {
         "till": {

@@ -11,8 +11,6 @@ import pytest
 from tests.device.wan.agent.branch import GATEWAYS, HOME, LINKS, Branch, GatewayJournal, Pings
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.timed]
-
 LOST_PINGS_MAX = (
     50  # half a second: ten times what a quiet machine needs, and a twentieth of any routing protocol
 )

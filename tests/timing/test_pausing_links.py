@@ -17,7 +17,6 @@ from tests.device.wan.agent.branch import GATEWAYS, Branch, running_branch
 from tests.support.waiting import wait_until
 
 # A gateway does not count a stall of the machine as a link's pause, so these pauses need an idle machine.
-pytestmark = [pytest.mark.lab, pytest.mark.timed]
 
 # No busy machine makes the steady link pause for so many probes.
 MULTIPLIER = 25

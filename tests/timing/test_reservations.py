@@ -8,7 +8,6 @@ from apps.wan.engine.delay_histogram import merged, percentile_ms
 from tests.device.wan.agent.branch import gateway_spec, running_branch
 from tests.device.wan.agent.reserved_load import node_sockets, offer, reservation
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timed]
 CONTROL, VIDEO, BULK, PINNED = 1, 2, 3, 4
 RESERVATIONS = [
     reservation(CONTROL, 2, ["fiber", "dsl"], queue_ms=5),

@@ -5,8 +5,6 @@ import pytest
 from tests.support.slice_lab import SLICES, shares, slice_lab
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.scenario, pytest.mark.timed]
-
 
 def measured_with_guarantees(lab, names):
     """A stall of the machine spoils a short measurement, so allow several."""

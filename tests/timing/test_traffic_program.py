@@ -10,7 +10,6 @@ import pytest
 from tests import CHECKOUT
 from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, free_port
 
-pytestmark = pytest.mark.timed
 MODULE = ("-m", "nfvportal.lab.traffic")
 # The same program, which waits for a line after its imports: on a slow machine they take longer than the flow lasts.
 ON_SIGNAL = (

@@ -15,8 +15,6 @@ from nfvportal.lib.errors import InvalidInputError
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, free_port, item
 
-pytestmark = pytest.mark.timed
-
 
 class Recorder:
     """What the role told the agent."""

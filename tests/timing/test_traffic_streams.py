@@ -16,7 +16,6 @@ from nfvportal.lab.traffic.worker import connect, send_all
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, Meter, flow, free_port, raw_client, running
 
-pytestmark = pytest.mark.timed
 SOL_MPTCP, MPTCP_INFO = 284, 1
 FLAGS_AT, FALLBACK, REMOTE_KEY = 8, 1, 2
 RESET_ON_CLOSE = struct.pack("ii", 1, 0)

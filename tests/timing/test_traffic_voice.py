@@ -16,8 +16,6 @@ from nfvportal.lab.traffic.senders import DATAGRAM, VoiceSender
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, Meter, flow, free_port, running
 
-pytestmark = pytest.mark.timed
-
 
 class LossyRelay(threading.Thread):
     """Hands datagrams on but those that ``loses`` names; remembers both kinds."""

@@ -19,7 +19,7 @@ from tests.support.consensus import API, NAMES, deployed, map_call
 from tests.support.devices import desired_spec
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+pytestmark = pytest.mark.django_db
 
 
 def check_credentials(service, writer):
@@ -86,7 +86,6 @@ def test_the_life_of_an_etcd_cluster(tmp_path):
         subprocess.run(["sh", "-c", backup], cwd=service.folder(second), check=True, timeout=PATIENCE_S)
 
 
-@pytest.mark.scenario
 def test_etcd_grows_and_drops_a_leader_without_an_agent(tmp_path):
     with deployed("etcd", tmp_path) as service:
         file, addresses = service.connection(), service.addresses

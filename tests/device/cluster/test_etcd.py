@@ -15,9 +15,9 @@ from apps.cluster.agent.drivers.connection import tls_context
 from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, Told
 from tests.device.cluster.etcd_access import _is_refused, _users_on, _why, served
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.etcd import Authority, Etcd, etcd_run, free_port, guard_run, member_run
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 
 def _hear(connection: socket.socket) -> None:
@@ -60,7 +60,6 @@ def test_what_is_not_etcd_is_named(talk: Callable[[socket.socket], object], word
         assert words in _why(f"http://{address}")
 
 
-@pytest.mark.slow
 def test_a_member_that_waits_for_the_others() -> None:
     with ExitStack() as stack:
         peers = [f"http://127.0.0.{number}:{free_port(f'127.0.0.{number}')}" for number in (2, 3)]
@@ -175,7 +174,6 @@ def test_members_are_found_from_one_and_strangers_are_named() -> None:
         assert "another cluster" in reading.problems[other.url]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 2, 7])
 def test_all_sizes(count: int) -> None:
     names = ["東京", "b", "Zürich 🚀", "d'<e>&\"", "e", "f", "x" * 200][:count]
@@ -185,7 +183,6 @@ def test_all_sizes(count: int) -> None:
         assert {member.problem for member in told} == {""}
 
 
-@pytest.mark.slow
 def test_members_come_and_go() -> None:
     with etcd_run("a", "b", "c") as members:
         urls = [member.url for member in members]
@@ -272,7 +269,6 @@ def test_members_that_send_clients_to_their_own_host() -> None:
         assert "the loopback URL http://localhost:2379" in problems()["b"]
 
 
-@pytest.mark.slow
 def test_writes_are_tried_and_change_nothing() -> None:
     context = tls_context(Access())
     with etcd_run("a", "b", "c", options=("--quota-backend-bytes", "100000")) as members:
@@ -304,7 +300,6 @@ def _refusal(url: str, told: Told | None = None) -> str:
     return write_try("etcd", url, Access(), context, told or endpoint_ask("etcd", url, Access(), context))
 
 
-@pytest.mark.slow
 def test_a_write_that_finds_no_quorum_ends_in_time() -> None:
     with etcd_run("a", "b") as members:
         _users_on(members[0])  # who may not write learns that only once the log has taken it

@@ -17,14 +17,14 @@ from apps.cluster.tasks import ingest_switch_samples
 from nfvportal.alarms.models import Alarm
 from nfvportal.inventory.models import Device, Interface
 from nfvportal.lib.errors import InvalidInputError
+from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.people import session_client
 from tests.unit.cluster.engine.routes.networks import delay_ms, has_way, network
 from tests.unit.cluster.formats.ovs_fabric import fabric
 from tests.unit.cluster.kernels import batch
 from tests.unit.cluster.switch_specs import specs
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+pytestmark = pytest.mark.django_db
 
 
 @pytest.fixture(autouse=True)
@@ -119,7 +119,6 @@ def download(cluster: Cluster, syntax: str) -> dict[str, str]:
     return {path.name: path.read_text() for path in zipfile.Path(archive, "sw-1/").iterdir()}
 
 
-@pytest.mark.lab
 def test_downloads_load_into_linux_and_open_vswitch(cluster: Cluster) -> None:
     assert "ip route 10.30.2.10/32 10.31.12.2 to-sw-2 1\n" in download(cluster, "frr")["frr.conf"]
     protection_apply(cluster=cluster, actor="test")

@@ -21,10 +21,10 @@ from apps.cluster.engine.repairs import repairs
 from apps.cluster.engine.values import FindingKind, Member, Snapshot
 from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.device.cluster.etcd_access import served
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.etcd import Authority
 from tests.support.ovsdb import Server, ovsdb_run, why_not
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 pytestmark = pytest.mark.skipif(bool(why_not()), reason=why_not())
 
@@ -125,7 +125,6 @@ def test_nothing_but_questions_is_sent(tmp_path: Path, monkeypatch: pytest.Monke
     ]
 
 
-@pytest.mark.slow
 def test_a_leader_without_a_quorum_steps_down(monkeypatch: pytest.MonkeyPatch) -> None:
     """What the engine is told of this kind: check-quorum."""
     with ovsdb_run(3) as servers:

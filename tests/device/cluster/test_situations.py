@@ -20,7 +20,7 @@ from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.examples import repetitions
 from tests.support.people import session_client
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow]
+pytestmark = pytest.mark.django_db
 FIREWALL = ("ct state established accept", "tcp dport { 2379, 2380 } accept", "drop")
 LARGE = "meta length > 1200"
 RECOVERY = "Automatic recovery is expected"
@@ -100,7 +100,6 @@ def test_a_firewall_that_admits_only_etcd_raises_no_alarm_and_probes_are_not_log
         bed.until(lambda _: rejections(bed) > logged, "an ordinary port check is logged")
 
 
-@pytest.mark.scenario
 @sizes(3)
 def test_udp_is_blocked_later_and_a_cut_is_still_found(count: int) -> None:
     with etcd_bed(count) as bed:
@@ -134,7 +133,6 @@ def test_a_blocked_peer_port_is_named_with_evidence_in_rest_and_on_the_page(coun
         assert alarms(bed, lasts=True) == {"cluster.clients_refused"}
 
 
-@pytest.mark.scenario
 @sizes(3)
 def test_a_peer_port_that_is_rejected_everywhere_leaves_no_quorum(count: int) -> None:
     with etcd_bed(count) as bed:
@@ -144,7 +142,6 @@ def test_a_peer_port_that_is_rejected_everywhere_leaves_no_quorum(count: int) ->
         assert alarms(bed, lasts=True) == {"cluster.no_leader"}
 
 
-@pytest.mark.scenario
 @sizes(3)
 def test_established_connections_outrank_all_probes(count: int) -> None:
     with etcd_bed(count) as bed:
@@ -168,7 +165,6 @@ def test_dropped_large_packets_are_a_risk_until_a_log_stalls(count: int) -> None
         assert not [line.sentence for line in bed.seen if line.state == "up" or RECOVERY in line.sentence]
 
 
-@pytest.mark.scenario
 @sizes(3)
 def test_a_stalled_log_is_found_without_agents(count: int) -> None:
     with etcd_bed(count) as bed:
@@ -185,7 +181,6 @@ def test_a_stalled_log_is_found_without_agents(count: int) -> None:
         assert {line.state for line in bed.seen} == {"down"}
 
 
-@pytest.mark.scenario
 @sizes(3)
 def test_large_packets_dropped_everywhere_stop_all_writes(count: int) -> None:
     with etcd_bed(count) as bed:
@@ -197,7 +192,6 @@ def test_large_packets_dropped_everywhere_stop_all_writes(count: int) -> None:
         assert bed.writable(20_000) == set()
 
 
-@pytest.mark.scenario
 @sizes(3)
 @pytest.mark.parametrize("remedy", ["mss clamping", "path mtu discovery"])
 def test_a_small_mtu_that_tcp_adapts_to_is_no_fault(count: int, remedy: str) -> None:
@@ -224,7 +218,6 @@ def test_a_small_mtu_that_tcp_adapts_to_is_no_fault(count: int, remedy: str) -> 
         assert not any(found(line, FindingKind.LARGE_PACKETS_DROPPED) for line in bed.seen)
 
 
-@pytest.mark.scenario
 @sizes(3)
 def test_recovery_is_not_predicted_for_long_when_no_probe_finds_the_cause(count: int) -> None:
     with etcd_bed(count) as bed:
@@ -347,7 +340,6 @@ def test_an_overloaded_portal_reports_unknown(count: int) -> None:
         assert_never_down(bed)
 
 
-@pytest.mark.scenario
 @sizes(3)
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP])
 def test_a_stopped_member_is_no_network_fault(count: int, how: signal.Signals) -> None:
@@ -362,7 +354,6 @@ def test_a_stopped_member_is_no_network_fault(count: int, how: signal.Signals) -
         assert_never_down(bed)
 
 
-@pytest.mark.scenario
 @sizes(3)
 def test_a_busy_cluster_has_no_stalled_log(count: int) -> None:
     with etcd_bed(count) as bed:

@@ -12,7 +12,7 @@ from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.examples import repetitions
 from tests.support.people import session_client
 
-pytestmark = [pytest.mark.django_db, pytest.mark.lab, pytest.mark.slow]
+pytestmark = pytest.mark.django_db
 NO_FORWARDING = (
     "add table ip host; add chain ip host forward { type filter hook forward priority 0; policy drop; }"
 )
@@ -65,7 +65,6 @@ def test_a_relay_names_each_obstacle_and_then_restores_writes() -> None:
     assert [one.type for one in events] == [*["cluster.repair_failed"] * 2, "cluster.repair_verified"]
 
 
-@pytest.mark.scenario
 def test_a_relay_is_verified_with_authentication_and_named_when_it_breaks() -> None:
     with etcd_bed(3) as bed:
         bed.register()
@@ -91,7 +90,6 @@ def test_a_relay_is_verified_with_authentication_and_named_when_it_breaks() -> N
         bed.until_writable()
 
 
-@pytest.mark.scenario
 def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
     with etcd_bed(5) as bed:
         bed.register()
@@ -103,7 +101,6 @@ def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
         assert bed.writable() == {*bed.hosts}
 
 
-@pytest.mark.scenario
 @pytest.mark.parametrize(
     ("kind", "match"),
     [
@@ -125,7 +122,6 @@ def test_repairs_bypass_a_filter(kind: RepairKind, match: str) -> None:
         assert bed.writable(size_bytes=20_000) == {*bed.hosts}
 
 
-@pytest.mark.scenario
 def test_a_relay_does_not_bypass_the_firewall_of_a_member() -> None:
     with etcd_bed(3) as bed:
         bed.register()

@@ -13,7 +13,6 @@ from tests.support.mptcp_packets_file import PacketsFile
 from tests.support.mptcp_score import Truth, score_connections
 from tests.support.mptcp_traffic import Recording, TrafficPlan, record_traffic, why_no_traffic
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
 PLAN = TrafficPlan(connection_count=12, duration_s=4.0, watch_ratio=0.05)
 
 

@@ -6,7 +6,7 @@ from nfvportal.linux.nftables import NftTable, nft
 from nfvportal.linux.numbers import Hook
 from nfvportal.plugins import AppManifest, KernelNumbers, kernel_numbers, numbers_of
 from tests import CHECKOUT
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
+from tests.device.in_namespace import in_namespace
 
 
 @in_namespace

@@ -15,7 +15,7 @@ from tests.device.cluster.agent.relay_states import states
 from tests.device.cluster.etcd_bed import etcd_bed
 from tests.external.controllers.beds import needs_controllers
 
-pytestmark = [needs_controllers, pytest.mark.django_db, pytest.mark.lab, pytest.mark.timeout(1200)]
+pytestmark = [needs_controllers, pytest.mark.django_db, pytest.mark.timeout(1200)]
 HALF_S = 300
 SPIN = f"import time\nend = time.monotonic() + {2 * HALF_S}\nwhile time.monotonic() < end: pass"
 

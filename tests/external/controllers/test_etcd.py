@@ -8,7 +8,7 @@ from apps.cluster.agent.drivers.values import Access
 from tests.device.cluster.etcd_bed import etcd_bed
 from tests.external.controllers.beds import needs_controllers, record
 
-pytestmark = [needs_controllers, pytest.mark.django_db, pytest.mark.lab]
+pytestmark = [needs_controllers, pytest.mark.django_db]
 
 
 def test_a_user_without_a_role_may_monitor():

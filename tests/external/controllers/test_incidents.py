@@ -16,7 +16,7 @@ from tests.device.cluster.etcd_bed import etcd_bed
 from tests.external.controllers.beds import AtomixBed, OpenDaylightBed, needs_controllers, record
 from tests.support.waiting import wait_until
 
-pytestmark = [needs_controllers, pytest.mark.django_db, pytest.mark.lab, pytest.mark.timeout(3600)]
+pytestmark = [needs_controllers, pytest.mark.django_db, pytest.mark.timeout(3600)]
 CUT_S = 20
 ONE_WAY = "iifname {0} oifname {1}"
 FAULTS = {

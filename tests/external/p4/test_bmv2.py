@@ -19,11 +19,11 @@ from apps.cluster.engine.raft.protocol import AppendReply
 from nfvportal.linux.syscalls import inside_network
 from tests.device.cluster.agent.raft_bed import KEY, Histories
 from tests.device.cluster.p4_bed import needs_p4, p4_cluster
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.confined import assert_confined
 from tests.support.waiting import PATIENCE_S, eventually, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
-pytestmark = [needs_p4, pytest.mark.slow]
+pytestmark = needs_p4
 ETH_P_ALL, KIND_AT = 3, 45
 
 

@@ -3,13 +3,11 @@
 import json
 import sys
 
-import pytest
-
 from tests.bed.portal import whole_portal
 from tests.device.cluster.p4_bed import needs_p4
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = [needs_p4, pytest.mark.scenario]
+pytestmark = needs_p4
 KEY = "from apps.cluster.models import Deployment; print(Deployment.objects.get().secrets['secret'])"
 CLIENT = """
 import asyncio, json, sys

@@ -15,7 +15,6 @@ LIMIT_S = 3 * 3600  # for one test with its fixtures; it only ends one that hang
 
 
 def pytest_itemcollected(item):
-    item.add_marker("vm")
     item.add_marker(pytest.mark.timeout(LIMIT_S))
 
 

@@ -9,7 +9,6 @@ import pytest
 from tests.bed.portal import WholePortal
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.timed]
 HOST, SERVER = "branch-host", "10.2.0.10"
 Answer = dict[str, Any]
 

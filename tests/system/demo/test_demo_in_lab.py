@@ -34,7 +34,6 @@ def test_demo_starts_with_a_hybrid_chain_and_without_an_alarm(portal: WholePorta
     assert alarms_opened(portal.ask) == []
 
 
-@pytest.mark.browser
 @pytest.mark.skipif(chromium_path() is None, reason=MISSING)
 def test_the_overview_shows_every_app_in_a_browser(portal):
     """It comes early and opens no app's page: heavy traffic leaves a slow machine no CPU time for Chromium."""

@@ -6,8 +6,6 @@ import re
 from pathlib import Path
 from urllib.parse import urlsplit
 
-import pytest
-
 from tests.bed.faults import black_hole
 from tests.bed.internet import (
     BEHIND_NAT,
@@ -23,8 +21,6 @@ from tests.bed.network import PORTAL_ADDRESS, inside, ip, nft, pids_of, socket_o
 from tests.bed.processes import run
 from tests.bed.traffic import mirrored, wait_answered
 from tests.support.waiting import PATIENCE_S, wait_until
-
-pytestmark = pytest.mark.lab
 
 
 def wait_seen_as(host, server, address):

@@ -2,8 +2,6 @@
 
 import sys
 
-import pytest
-
 from tests.bed.faults import black_hole
 from tests.bed.internet import HOSTS, PUBLIC, WEB
 from tests.bed.network import inside
@@ -12,7 +10,7 @@ from tests.support.lan_router import needs_bird
 from tests.support.waiting import wait_until
 from tests.system.internet.features import lan_router
 
-pytestmark = [pytest.mark.lab, needs_bird]
+pytestmark = needs_bird
 CLIENT = """
 import socket, sys
 link = socket.create_connection((sys.argv[2], 8080), 1, (sys.argv[1], 0))

@@ -32,7 +32,7 @@ from tests.system.internet.features import (
 )
 from tests.system.internet.observed import SOURCE_PORTS, Packet
 
-pytestmark = [pytest.mark.lab, needs_bird]
+pytestmark = needs_bird
 SEED = int(os.environ.get("NFV_TEST_SEED", "1"))
 PACKETS = 6
 # What a server sees -> what the gateway translated to, before the provider did.

@@ -57,7 +57,6 @@ def test_associate_reads_a_capture(installed):
     assert [len(connection["subflows"]) for connection in json.loads(done.stdout)["connections"]] == [2]
 
 
-@pytest.mark.scenario
 def test_pip_installs_the_last_commit_from_a_git_url_without_node(tmp_path):
     installation = Installation(tmp_path)
     uv("venv", "--seed", "--python", sys.executable, tmp_path / "venv")
@@ -97,9 +96,6 @@ def test_an_installed_plugin_is_not_loaded_until_it_is_listed(installed):
     assert listing["disabled"] == ["diskwatch"]
 
 
-@pytest.mark.timed
-@pytest.mark.scenario
-@pytest.mark.lab
 def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed):
     before = files_in(installed.home / "venv")
     done = installed.command("up", "--check")
@@ -111,7 +107,6 @@ def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed
     assert files_in(installed.home / "venv") == before
 
 
-@pytest.mark.scenario
 def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installed):
     with installed.portal(**PLUGIN) as operator:
         assert (

@@ -12,7 +12,6 @@ from tests.bed.traffic import exchange, seen_as, session
 from tests.support.form_pages import FormPage
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
 PAGES, TILL = "/wan/gateways/b1-gw", "10.11.40.9"
 GATEWAYS = ("b1-gw", "b2-gw", "hq-gw")
 

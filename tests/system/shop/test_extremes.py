@@ -20,7 +20,6 @@ from tests.bed.traffic import seen_as
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
 GATEWAY, ALL, PORTAL = "b2-gw", "0.0.0.0/0", f"{PORTAL_ADDRESS}/32"
 ROWS = {
     Link: ("inventory/links", {"name": "b2-wan1"}),

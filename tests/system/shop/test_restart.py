@@ -4,15 +4,12 @@ import time
 import zipfile
 from functools import partial
 
-import pytest
-
 from tests.bed.internet import HOSTS, OTHER_BRANCH, SHOP, WEB
 from tests.bed.network import inside
 from tests.bed.processes import run
 from tests.bed.traffic import exchange, longest_gap_s, probing, repeating, session
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
 ENDS = OTHER_BRANCH, SHOP.headquarters_host, HOSTS["hq"]
 
 

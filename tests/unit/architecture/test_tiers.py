@@ -1,4 +1,4 @@
-"""CI runs every test function in exactly one of its three tiers, unless it needs a virtual machine."""
+"""CI runs every test function exactly once, unless it is in ``tests/external``."""
 
 import ast
 import json
@@ -6,35 +6,28 @@ import os
 import re
 import subprocess
 import sys
-from collections import defaultdict
-from itertools import combinations
 
 import pytest
 
 from tests import CHECKOUT
+from tests.support.scheduling import PARTS
 
-TIERS = dict(
-    re.findall(
-        r"^(TEST|INTEGRATION|SCENARIOS)='(.+)'$", (CHECKOUT / "tests/run.sh").read_text(), re.MULTILINE
-    )
-)
 COLLECTOR = """
 import json, sys, pytest
+from tests.support.scheduling import PARTS, part_of
 
 class Collector:
     def pytest_collection_finish(self, session):
         found = {}
         for item in session.items:
-            # make test looks for smoke tests only there.
-            is_astray = item.get_closest_marker("smoke") and not item.nodeid.startswith("tests/system/demo/")
-            if not (item.get_closest_marker("skip") or is_astray):
+            if part_of(item) in (*PARTS, "external") and not item.get_closest_marker("skip"):
                 is_skipped = any(mark.args[0] for mark in item.iter_markers("skipif"))
                 name = f"{item.nodeid.partition('::')[0]}::{item.originalname}"
                 found[name] = found.get(name, False) or not is_skipped
         with open(sys.argv[1], "w") as file:
             json.dump(found, file)
 
-sys.exit(pytest.main(["--collect-only", "-qq", "-m", *sys.argv[2:]], [Collector()]))
+sys.exit(pytest.main(["--collect-only", "-qq", "-o", "norecursedirs=", *sys.argv[2:]], [Collector()]))
 """
 
 
@@ -55,14 +48,14 @@ def is_always_skipped(function):
 
 
 def collected(root, profile, output, files=()):
-    """Return each function that a tier or ``vm`` selects, and whether it has a case that is not skipped here."""
-    expression = " or ".join(f"({each})" for each in (*TIERS.values(), "vm"))
+    """Return each function that pytest finds in a known folder, and whether it has a case that is not skipped here."""
     environment = {
         name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "DJANGO_"))
     }
     done = subprocess.run(
-        [sys.executable, "-c", COLLECTOR, output, expression, *files],
-        cwd=root, env=environment | {"HYPOTHESIS_PROFILE": profile}, capture_output=True, text=True, check=False,
+        [sys.executable, "-c", COLLECTOR, output, *files],
+        cwd=root, env=environment | {"HYPOTHESIS_PROFILE": profile, "PYTHONPATH": str(CHECKOUT)},
+        capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     return json.loads(output.read_text())
@@ -88,19 +81,15 @@ def test_every_test_function_is_in_a_tier(tmp_path):
 
 @pytest.mark.slow
 def test_each_way_to_leave_a_test_out_is_found(tmp_path):
-    (tmp_path / "tests").mkdir()
+    for folder in ("unit", "device", "system", "external", "astray"):
+        (tmp_path / "tests" / folder).mkdir(parents=True)
+        (tmp_path / "tests" / folder / f"test_{folder}.py").write_text("def test_it(): ...")
     (tmp_path / "tests/misnamed.py").write_text("def test_unseen(): ...")
-    (tmp_path / "tests/test_some.py").write_text("""
+    (tmp_path / "tests/unit/test_some.py").write_text("""
 import os, pytest
 def test_usual(): ...
 @pytest.mark.slow
-def test_integration(): ...
-@pytest.mark.smoke
-def test_astray(): ...
-@pytest.mark.scenario
-def test_scenario(): ...
-@pytest.mark.vm
-def test_vm(): ...
+def test_slow(): ...
 @pytest.mark.skipif(not os.path.exists("absent"), reason="this machine lacks a program")
 def test_elsewhere(): ...
 @pytest.mark.skip
@@ -117,40 +106,45 @@ def test_twice(): ...
 """)
     assert left_out(tmp_path, tmp_path / "collected.json") == {
         "tests/misnamed.py::test_unseen": "in no tier",
-        "tests/test_some.py::test_astray": "in no tier",
-        "tests/test_some.py::test_off": "always skipped",
-        "tests/test_some.py::test_never": "always skipped",
-        "tests/test_some.py::test_gives_up": "always skipped",
-        "tests/test_some.py::test_no_case": "in no tier",
-        "tests/test_some.py::test_long": "only in make test-long",
-        "tests/test_some.py::test_twice": "defined twice",
+        "tests/astray/test_astray.py::test_it": "in no tier",
+        "tests/unit/test_some.py::test_off": "always skipped",
+        "tests/unit/test_some.py::test_never": "always skipped",
+        "tests/unit/test_some.py::test_gives_up": "always skipped",
+        "tests/unit/test_some.py::test_no_case": "in no tier",
+        "tests/unit/test_some.py::test_long": "only in make test-long",
+        "tests/unit/test_some.py::test_twice": "defined twice",
     }
 
 
-def test_any_marks_select_exactly_one_tier():
-    def tiers_of(*marks):
-        return [
-            name
-            for name, each in TIERS.items()
-            if eval(each, {}, defaultdict(bool, dict.fromkeys(marks, True)))
-        ]
-
-    costs = ("slow", "lab", "browser", "timed")
-    for marks in (each for count in range(len(costs) + 1) for each in combinations(costs, count)):
-        assert tiers_of(*marks) == ["INTEGRATION" if marks else "TEST"]
-        assert tiers_of(*marks, "smoke") == ["TEST"]
-        for late in ("scenario", "background", "services"):
-            assert tiers_of(*marks, late) == ["SCENARIOS"]
-        assert tiers_of(*marks, "vm") == tiers_of(*marks, "vm", "scenario") == []
-
-
-def test_ci_runs_the_timed_and_the_other_tests_of_every_tier():
-    targets = re.findall(r"^make (\S+)$", (CHECKOUT / ".ci/run").read_text(), re.MULTILINE)
+def parts_run_by(*targets):
     commands = subprocess.check_output(["make", "--dry-run", *targets], cwd=CHECKOUT, text=True)
-    assert re.findall(r"tests/run.sh (\w+)", commands) == ["test", "integration", "scenarios"]
-    for name in TIERS:
-        steps = (CHECKOUT / "tests/run.sh").read_text().partition(f"\n{name.lower()})")[2].partition(";;")[0]
-        others = [("start_background", " and background")]
-        others += [("run_untimed", " and scenario"), ("run_untimed", " and services")]
-        expected = [("start_timed", ""), *(others if name == "SCENARIOS" else [("run_untimed", "")])]
-        assert re.findall(rf'(\w+) \w+ "\${name}([^"]*)"', steps) == expected
+    script = (CHECKOUT / "tests/run.sh").read_text()
+    tiers = re.findall(r"tests/run.sh (\w+)", commands)
+    steps = "".join(script.partition(f"\n{tier})")[2].partition(";;")[0] for tier in tiers)
+    return sorted(re.findall(r"--part (\w+)", steps))
+
+
+def test_ci_and_the_three_tiers_each_run_every_part_once():
+    targets = re.findall(r"^make (\S+)$", (CHECKOUT / ".ci/run").read_text(), re.MULTILINE)
+    assert targets[0] == "test"
+    assert parts_run_by(*targets) == sorted(PARTS)
+    assert parts_run_by("test", "test-integration", "test-scenarios") == sorted(PARTS)
+
+
+def files_matching(pattern, folder="tests"):
+    paths = (CHECKOUT / folder).rglob("*.py")
+    return {str(path.relative_to(CHECKOUT)) for path in paths if re.search(pattern, path.read_text())}
+
+
+def test_nothing_imports_a_test_module():
+    assert files_matching(r"(?:from|import) tests\.(?:\S*\.|\S+ import )(?:test_|conftest)") == set()
+
+
+def test_folders_have_only_what_they_promise():
+    portals = r"from tests\.bed\.(?:portal|agents) import"
+    assert files_matching(portals, "tests/unit") | files_matching(portals, "tests/device") == set()
+    assert files_matching(r"@in_namespace\n", "tests/unit") == set()
+
+
+def test_one_launcher_starts_all_portals():
+    assert files_matching(r'"up", "--(?:port|host|lab|no-lab)') == {"tests/bed/portal.py"}

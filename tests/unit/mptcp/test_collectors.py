@@ -17,6 +17,7 @@ from apps.mptcp.services.samples import sensor_samples_ingest
 from apps.mptcp.services.sensors import sensor_set
 from nfvportal.audit.models import AuditEntry
 from nfvportal.inventory.models import Device, Interface
+from tests.device.in_namespace import in_namespace
 from tests.device.mptcp.agent.exporter import send
 from tests.device.mptcp.agent.role_context import Context, until
 from tests.support import mptcp_containers as containers
@@ -26,7 +27,6 @@ from tests.support.mptcp_containers import Seen
 from tests.support.mptcp_rows import gateway_make
 from tests.support.mptcp_scene import SceneConnection
 from tests.support.people import token_client
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.django_db
 URL = "/api/v1/mptcp/collectors/"

@@ -68,7 +68,7 @@ from tests.support.people import session_client, token_client
 from tests.support.routes import Route, routes
 from tests.unit.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule, deprecated_notices_path
 
-pytestmark = [pytest.mark.django_db, pytest.mark.slow, pytest.mark.background]
+pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 
 
 Address = Callable[[str, Client], str]

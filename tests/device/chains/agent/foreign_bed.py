@@ -15,10 +15,10 @@ from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.linux.commands import find_program, run_command
+from tests.device.in_namespace import in_namespace
 from tests.support.foreign import missing_tool
 from tests.support.slots import SlotBench
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 OPEN = "table bridge t {\n chain c {\n  type filter hook forward priority 0; policy accept;\n }\n}\n"
 RULESET = """

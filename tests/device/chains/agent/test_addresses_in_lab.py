@@ -21,7 +21,6 @@ from tests.device.chains.agent.rack_replies import PING, transfer
 from tests.support.rack import Rack, Run, rack
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
 TOPOLOGY = Path(__file__).parents[3] / "support" / "segment.yml"
 HOSTS = ("host-1", "host-2")
 PUBLIC, OUTSIDE = "203.0.113.5", "203.0.113.254"

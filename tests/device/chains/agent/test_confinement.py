@@ -19,8 +19,6 @@ from tests.support.nf_packages import write_distribution
 from tests.support.slots import SlotBench
 from tests.unit.chains.agent.packages.package_bench import BAD, GOOD, Bench
 
-pytestmark = pytest.mark.slow
-
 TYPES = ("legacy", "declared", "leaking")
 ALL = ["read", "write", "nftables", "memory", "shared memory", "unix", "datagram pair"]
 

@@ -22,7 +22,6 @@ from tests.support.rack import SERVERS, Rack, Run, rack
 from tests.support.waiting import wait_until
 from tests.unit.chains.engine.valid_root import is_valid_root
 
-pytestmark = pytest.mark.lab
 ONE, TWO, THREE = SERVERS
 PATIENT_US = 10_000_000
 RATE_PPS = 2000

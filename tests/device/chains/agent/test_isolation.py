@@ -14,12 +14,12 @@ from apps.chains.engine.profiles import ActionProfile
 from nfvportal.lab.bring_up import require_tools
 from tests.device.chains.agent.attachment.box import NO_CHAIN, SERVER, _socket, running_box
 from tests.device.chains.agent.rack_chains import chain_of, in_sequence
+from tests.device.in_namespace import in_namespace
 from tests.support import prying_nfs
 from tests.support.confined import assert_confined
 from tests.support.nf_packages import Environment, write_distribution
 from tests.support.rack import SERVERS, Rack, Run, loops_ensure
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 HOSTILE_PORT = 6666
 

@@ -15,9 +15,9 @@ from apps.chains.agent.classifier.offload.segmenter import ring_takes_offloaded_
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, new_network, open_network
 from nfvportal.plane.frame_ring import SLOT_BYTES, TO_US, RingSocket
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.old_kernel import UDP_SEGMENT
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")
 PORT, SEGMENT_BYTES = 7000, 1200

@@ -30,8 +30,6 @@ from tests.device.chains.agent.rack_chains import (
 from tests.support.rack import SERVERS, Rack, Run, nf_pids, rack
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
-
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Rack]:

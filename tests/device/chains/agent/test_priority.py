@@ -11,9 +11,9 @@ from nfvportal.linux.capabilities import kernel_capabilities
 from nfvportal.linux.realtime import PRECEDENCE
 from tests.device.chains.agent.attachment.box import running_box, specs_of
 from tests.device.chains.agent.rack_chains import ONE, chain_of
+from tests.device.in_namespace import in_namespace
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="priorities need root")
 AS_ON_A_GATEWAY = ("chrt", "--rr", "1")

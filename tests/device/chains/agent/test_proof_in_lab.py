@@ -13,7 +13,6 @@ from tests.support.proof import prove, times_now, truth_of
 from tests.support.proof_cases import CASES, cases_here, proof_frames
 from tests.support.rack import Rack, rack
 
-pytestmark = pytest.mark.lab
 PACKETS = 3000
 
 

@@ -26,7 +26,6 @@ from tests.device.chains.agent.rack_replies import (
 from tests.support import small_link
 from tests.support.rack import Rack, Run, loops_ensure, rack
 
-pytestmark = pytest.mark.lab
 RULES = (
     "table bridge filter {\n chain pass {\n type filter hook forward priority 0\n tcp dport 23 drop\n }\n}\n"
 )

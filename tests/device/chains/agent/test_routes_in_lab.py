@@ -19,7 +19,6 @@ from tests.device.chains.agent.rack_replies import FIREWALL, GENERATOR, NAT, PUB
 from tests.support.rack import Rack, Run, rack
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
 FLOWS = 64
 BY = ["src", "dst", "src_port", "dst_port"]
 STATEFUL = chain_of(

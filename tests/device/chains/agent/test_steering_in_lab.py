@@ -28,7 +28,6 @@ from tests.support.open_vswitch import OpenVSwitch, why_not
 from tests.support.rack import SERVERS, Rack, Run, rack
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
 PORTS = {name: f"to-{name.removeprefix('dc-')}" for name in SERVERS}
 EVERY_PORT = ("to-classifier", *PORTS.values())
 COUNT = 2000

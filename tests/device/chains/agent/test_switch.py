@@ -9,7 +9,7 @@ import pytest
 from apps.chains.agent.switch.role import Switch, parse_switch_spec
 from nfvportal.lib.errors import InvalidInputError
 from tests.device.chains.agent.switch_bed import GROUP, Context, Ends, copies, make_bridge
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
+from tests.device.in_namespace import in_namespace
 
 
 @in_namespace

@@ -24,9 +24,9 @@ from tests.device.chains.agent.switch_bed import (
     make_bridge,
     sh,
 )
+from tests.device.in_namespace import in_namespace
 from tests.support.open_vswitch import OpenVSwitch, open_vswitch, why_not
 from tests.support.waiting import PATIENCE_S
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 MARK = bytes.fromhex("ffffffffffff020000000009aaaa") + bytes(60)
 

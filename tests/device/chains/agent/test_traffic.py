@@ -13,8 +13,8 @@ import pytest
 from apps.chains.agent.traffic import Traffic, frames_of, parse_traffic_spec
 from apps.chains.engine.packets.capture_file import write_pcap
 from nfvportal.lib.errors import InvalidInputError
+from tests.device.in_namespace import in_namespace, ip_json
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip_json
 
 
 class Context:

@@ -5,21 +5,18 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from apps.chains.agent.server.self_test import TRIED
 from apps.chains.engine.nfs.registry import MAKERS
 from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.plane.jit.directory import cache_directory
+from tests.device.in_namespace import in_namespace, ip_json
 from tests.support.rack import loops_ensure
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip_json
 
 
 def test_every_type_of_ours_that_computes_is_tried() -> None:
     assert MAKERS.keys() - TRIED.keys() == {"waiter"}
 
 
-@pytest.mark.lab
 @in_namespace
 def test_classifier_and_server_carry_every_type_without_a_checkout(tmp_path: Path) -> None:
     loops_ensure()

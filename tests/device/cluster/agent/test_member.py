@@ -10,10 +10,10 @@ from apps.cluster.agent import member
 from apps.cluster.agent.member import Member, parse_member_spec
 from nfvportal.lib.errors import InvalidInputError
 from tests.device.cluster.agent.role_context import Context
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.etcd import etcd_run
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import eventually
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3"}
 
@@ -75,7 +75,6 @@ def test_each_direction_is_told_by_both_ends() -> None:
     asyncio.run(play())
 
 
-@pytest.mark.slow
 def test_writes_are_tried_where_an_operator_wants_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(member, "WRITE_EVERY_S", 0.05)
     context = Context("a")

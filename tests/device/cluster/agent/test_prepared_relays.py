@@ -13,7 +13,7 @@ from tests.device.cluster.etcd_bed import etcd_bed
 from tests.support.people import session_client
 from tests.support.waiting import wait_until
 
-pytestmark = [pytest.mark.django_db, pytest.mark.lab, pytest.mark.slow]
+pytestmark = pytest.mark.django_db
 NO_FORWARDING = (
     "add table ip host; add chain ip host forward { type filter hook forward priority 0; policy drop; }"
 )

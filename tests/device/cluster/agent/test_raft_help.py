@@ -17,10 +17,9 @@ from apps.cluster.engine.raft.protocol import Role, Settings
 from nfvportal.linux import bpf
 from tests.device.cluster.agent.kernel_help import skip_without_programs
 from tests.device.cluster.agent.raft_bed import KEY, free_names, torment
+from tests.device.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
-pytestmark = pytest.mark.lab
 SETTINGS = Settings(election_timeout_s=0.3, heartbeat_s=0.05)
 LINK_DETACH = 34
 

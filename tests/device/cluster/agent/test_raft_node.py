@@ -3,13 +3,9 @@
 import asyncio
 from pathlib import Path
 
-import pytest
-
 from apps.cluster.agent.raft.client import MapClient
 from tests.device.cluster.agent.raft_bed import KEY, RaftBed, torment
 from tests.support.waiting import PATIENCE_S
-
-pytestmark = pytest.mark.slow
 
 
 async def test_histories_are_linearizable_under_kills_and_cuts(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from apps.cluster.agent.raft.wire import Kind, Wire
 from apps.cluster.engine.raft.protocol import AppendReply
 from tests.device.cluster.agent.kernel_help import introduced, skip_without_programs
 from tests.device.cluster.agent.raft_bed import KEY, free_names
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
+from tests.device.in_namespace import in_namespace
 
 TERM = 7
 

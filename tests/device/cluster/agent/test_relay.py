@@ -9,8 +9,8 @@ import pytest
 from apps.cluster.agent.relay.tunnel import relay_of, relays_apply
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
+from tests.device.in_namespace import in_namespace, ip
 from tests.unit.cluster.kernels import batch
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 ADDRESSES = {"a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4"}
 # Members in a row: a, c, b, d.
@@ -22,7 +22,6 @@ def peers(own: str) -> dict[str, str]:
     return {name: address for name, address in ADDRESSES.items() if name != own}
 
 
-@pytest.mark.lab
 @in_namespace
 def test_packets_pass_over_members_to_the_other_end_of_a_row() -> None:
     spaces = {name: new_network() for name in ADDRESSES}

@@ -11,8 +11,8 @@ from apps.cluster.agent.probes import tcp_sockets
 from apps.cluster.agent.relay.repair_watch import request_of, stalled_reset
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 OWN, PEER, OTHER = "127.0.0.2", "127.0.0.3", "127.0.0.4"
 
@@ -57,13 +57,11 @@ def check_resets() -> None:
         assert ended() == {"receiving"}
 
 
-@pytest.mark.lab
 @in_namespace
 def test_only_stalled_peer_connections_are_reset() -> None:
     check_resets()
 
 
-@pytest.mark.lab
 @in_namespace
 def test_reset_on_a_kernel_that_rejects_sock_destroy() -> None:
     with patch.object(tcp_sockets, "SOCK_DESTROY", 99):

@@ -10,8 +10,8 @@ import pytest
 
 from apps.cluster.agent.server.process import ServerProcess
 from nfvportal.linux.realtime import use_realtime
+from tests.device.in_namespace import in_namespace
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="priorities need root")

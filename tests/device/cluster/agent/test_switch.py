@@ -20,12 +20,11 @@ from apps.cluster.engine.routes.values import Routes
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import inside_network
 from tests.device.cluster.agent.switch_specs import GOOD, change
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
 from tests.unit.cluster.engine.routes.networks import K33
 from tests.unit.cluster.kernels import Kernels, batch
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
-pytestmark = pytest.mark.lab
 ROUTES = arborescence_routes(K33, effort=2_000)
 # An operator's entries, and a WAN gateway's.
 OTHERS = """rule add pref 77 lookup 7777

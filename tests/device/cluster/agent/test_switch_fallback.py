@@ -14,12 +14,11 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from nfvportal.lib.errors import InvalidInputError
 from tests.device.cluster.agent.switch_specs import GOOD, change
 from tests.device.cluster.switch_network import SwitchNetwork, connected_pairs, switch_network
+from tests.device.in_namespace import add_wire, in_namespace
 from tests.support.examples import examples
 from tests.support.waiting import wait_until
 from tests.unit.cluster.engine.routes.networks import K33, delay_ms
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace
 
-pytestmark = pytest.mark.lab
 LINK = {"address": "10.1.0.1", "cost_us": 1000, "key": "k" * 32}
 SPEC = change(GOOD, "clusters.0.fallback", {"switch_count": 2, "attached": [], "links": {"x": LINK}})
 

@@ -9,12 +9,10 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.values import SYSCTLS
 from apps.cluster.formats.linux import ip_batch
 from nfvportal.linux.syscalls import inside_network, write_sysctls
+from tests.device.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S
 from tests.unit.cluster.engine.routes.networks import K33, delay_ms
 from tests.unit.cluster.kernels import Kernels, batch
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
-
-pytestmark = pytest.mark.lab
 
 
 @pytest.mark.parametrize("failed", [[], ["s1-s4#0", "s1-s5#1"], ["s2-s4#3", "s3-s5#7"]])

@@ -27,7 +27,6 @@ from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.cluster.agent.linearizability import Operation
 
 pytestmark = [
-    pytest.mark.lab,
     pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nft"), reason="needs root and nftables"),
 ]
 PLACES = range(len(ADDRESSES))

@@ -17,13 +17,13 @@ from apps.mptcp.agent.collector_worker import (
     Senders,
 )
 from nfvportal.lib.errors import InvalidInputError
+from tests.device.in_namespace import in_namespace, ip
 from tests.device.mptcp.agent.exporter import send
 from tests.device.mptcp.agent.role_context import Context, until
 from tests.device.mptcp.agent.wire import DATA
 from tests.support import mptcp_containers as containers
 from tests.support import mptcp_packets as packets
 from tests.support.mptcp_containers import Seen
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 SPEC: dict[str, Any] = {
     "address": "127.0.0.1",

@@ -127,7 +127,6 @@ def calm(streams: Streams) -> Iterator[Streams]:
     streams.first_goes_on()
 
 
-@pytest.mark.lab
 def test_verdict_stops_all_subflows_and_a_later_one_and_is_undone(calm: Streams) -> None:
     kept = calm.run("gw-a", "nft", "list", "table", "inet", "others")
     assert calm.enforce(calm.verdict())["verdicts"] == [5]
@@ -144,7 +143,6 @@ def test_verdict_stops_all_subflows_and_a_later_one_and_is_undone(calm: Streams)
     calm.first_goes_on()
 
 
-@pytest.mark.lab
 def test_join_alone_is_stopped_by_its_token(calm: Streams) -> None:
     calm.run("branch-host", *["ip", "mptcp", "endpoint", "delete", "id", "1"])
     wait_until(lambda: max(calm.subflow_counts()) <= 3, "a subflow has left each connection")
@@ -164,7 +162,6 @@ def test_join_alone_is_stopped_by_its_token(calm: Streams) -> None:
     assert "packets 0" not in counters, "the SYN of the join was stopped"
 
 
-@pytest.mark.lab
 def test_verdict_ends_by_its_time_without_agent_or_portal(calm: Streams) -> None:
     calm.enforce(calm.verdict(lasts_s=4))
     calm.first_goes_on()

@@ -10,11 +10,11 @@ from apps.mptcp.agent.sensor import Sensor, SensorSpec, parse_sensor_spec
 from apps.mptcp.engine.packets.record_batch import BATCH_RECORDS_MAX
 from apps.mptcp.engine.packets.records import PacketRecords
 from nfvportal.lib.errors import InvalidInputError
+from tests.device.in_namespace import in_namespace, ip
 from tests.device.mptcp.agent.role_context import Context, until
 from tests.device.mptcp.agent.wire import DATA, make_wire, send
 from tests.support import mptcp_packets as packets
 from tests.support.confined import assert_confined
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 SPEC: dict[str, Any] = {"interface": "right", "sampling_ratio": 1, "observer": 3}
 

@@ -9,11 +9,11 @@ from pathlib import Path
 
 from apps.mptcp.engine.packets.record_batch import columns_to_records
 from nfvportal.conf.layout import IMPORT_ROOT
+from tests.device.in_namespace import in_namespace
 from tests.device.mptcp.agent.wire import DATA, make_wire, send
 from tests.support import mptcp_packets as packets
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 SPEC = {"interface": "right", "sampling_ratio": 1, "observer": 9}
 

@@ -12,9 +12,9 @@ import pytest
 from nfvportal.linux import bpf_ingress
 from nfvportal.linux.bpf_code import Code
 from nfvportal.linux.commands import run_command
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.old_kernel import refuse_new_features
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")
 ACCEPT_ALL = "u32 match u32 0 0 classid 1:1"

@@ -7,7 +7,7 @@ from pathlib import Path
 from nfvportal.linux import commands
 from nfvportal.linux.capabilities import CAPABILITIES, kernel_capabilities
 from tests import CHECKOUT
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
+from tests.device.in_namespace import in_namespace
 
 
 def tried() -> dict[str, bool]:

@@ -6,7 +6,7 @@ import signal
 
 from nfvportal.linux.descriptors import readable
 from tests import CHECKOUT
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
+from tests.device.in_namespace import in_namespace
 
 
 @in_namespace

@@ -10,9 +10,9 @@ from nfvportal.agent.guard import Guard
 from nfvportal.inventory.agent_archive import agent_archive
 from nfvportal.linux.nft_state import table_dormancy
 from nfvportal.linux.nftables import has_table, nft
+from tests.device.in_namespace import in_namespace
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 PREFIXES = ", ".join(f"10.{at // 100}.{at % 100 * 2}.0/24" for at in range(3000))
 TEXT = """\

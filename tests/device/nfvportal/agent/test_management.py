@@ -20,9 +20,9 @@ from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.lib import wire
 from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
 from nfvportal.linux.syscalls import inside_network, new_network
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.web import eventually
 from tests.unit.nfvportal.agent.echo import Echo
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 SERVER, URL, ROLE = "192.0.2.2", "wss://portal.test", "test.firewall"
 FASTER = {

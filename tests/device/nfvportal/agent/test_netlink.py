@@ -21,7 +21,7 @@ from nfvportal.linux.netlink import (
     iter_attributes,
     iter_messages,
 )
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
+from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 
 OURS, OTHERS = 200, 4
 

@@ -11,8 +11,8 @@ import pytest
 from apps.wan.formats.pair_spec import GatewayLink
 from nfvportal.agent.probe_socket import SO_TIMESTAMPNS, Arrivals, ProbeSocket
 from nfvportal.lib.errors import InvalidInputError
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 PORT = 4785
 SEND = (

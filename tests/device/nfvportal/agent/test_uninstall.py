@@ -11,10 +11,10 @@ from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import settings_record, uninstall
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.sysctls import managed_sysctls, read_sysctl
+from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.tunnel_bed import spec_of
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
 PEER_KEY = "A" * 42 + "E="
 

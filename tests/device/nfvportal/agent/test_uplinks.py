@@ -11,8 +11,8 @@ import pytest
 from nfvportal.agent import portal_routes
 from nfvportal.linux import dhcp_leases
 from nfvportal.linux.uplinks import all_uplinks, find_uplink
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 
 def wire_up():

@@ -10,9 +10,9 @@ from nfvportal.linux.commands import run_command
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.trace_records import Packet
 from nfvportal.linux.tracer import trace_packet
+from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.examples import repetitions
 from tests.support.explained import predicted, really
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
 WEB = Packet("10.1.0.10", "10.2.0.10", "tcp", 40_000, 80)
 MATCHES = (

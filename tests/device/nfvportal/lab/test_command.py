@@ -8,8 +8,6 @@ from django.core.management import CommandError
 from nfvportal.lab.client import LabClient
 from tests.device.nfvportal.lab.command import lab_command
 
-pytestmark = pytest.mark.lab
-
 
 def test_status_shows_nodes_links_and_faults(branch_lab: LabClient) -> None:
     branch_lab.fault("lte", "loss", value=0.25)

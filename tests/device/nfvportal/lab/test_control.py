@@ -16,7 +16,6 @@ from nfvportal.lib.errors import InvalidInputError
 from tests.device.nfvportal.lab.command import lab_command
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
 MEMBERS = [f"ctl-{number}" for number in range(1, 6)]
 ASK = """
 import sys

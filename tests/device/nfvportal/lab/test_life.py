@@ -17,8 +17,6 @@ from nfvportal.lab.isolation import EXIT_FORBIDDEN
 from nfvportal.lab.launch import launched_lab, start_lab, wait_until_ready
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.lab
-
 Lab = tuple["subprocess.Popen[bytes]", LabClient, Path]
 
 

@@ -14,8 +14,6 @@ from nfvportal.lab.topology import load_topology
 from nfvportal.lib.errors import InvalidInputError
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
-
 MEASURE = [sys.executable, "-m", "tests.benchmarks.lab_measure"]
 
 

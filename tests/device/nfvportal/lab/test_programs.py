@@ -51,7 +51,6 @@ def test_a_lab_begins_and_ends_without_data(tmp_path: Path) -> None:
     assert not log.exists()
 
 
-@pytest.mark.lab
 def test_a_machine_without_etcd_and_nftables_is_told_and_has_the_network(
     lab_allowed: None, short_directory: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

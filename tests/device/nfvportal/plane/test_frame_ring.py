@@ -12,9 +12,9 @@ from nfvportal.plane.frame_ring import TO_US, RingSocket, frame_copy, give_back,
 from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.packet_socket import TAG_TYPE_VALID, TAG_VALID, PacketSocket
 from nfvportal.plane.shared_memory import SharedMemory
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.fake_ring import SLOT_COUNT, FakeRing
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 READER, OTHER = bytes.fromhex("020000000001"), bytes.fromhex("020000000002")
 ROOM = 2048

@@ -6,7 +6,7 @@ import struct
 from collections.abc import Iterator
 from typing import Any
 
-from tests.unit.nfvportal.agent.in_namespace import ip_json
+from tests.device.in_namespace import ip_json
 
 IPV4 = 0x0800
 MAC = bytes.fromhex("020000000001")

@@ -17,10 +17,10 @@ from apps.wan.agent.routing.bird import MAX_RECEIVED, Bird
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
 from nfvportal.linux import daemons
+from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.lan_router import LanRouter, needs_bird
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import DUAL, GATEWAY, add_lan, add_wan_wires, leaves_by
 
 TCP_MD5SIG = 14
@@ -67,7 +67,6 @@ def routes():
 
 
 @needs_bird
-@pytest.mark.slow
 @in_namespace
 def test_only_accepted_prefixes_are_routed_and_faults_are_repaired():
     announced = ["0.0.0.0/0", "10.2.0.0/24", "10.50.0.0/24", "10.51.0.0/24", "198.51.100.0/24"]
@@ -99,7 +98,6 @@ def test_only_accepted_prefixes_are_routed_and_faults_are_repaired():
 
 
 @needs_bird
-@pytest.mark.slow
 @in_namespace
 def test_a_leak_of_rejected_prefixes_resets_the_session():
     leaked = [f"100.{64 + number // 256}.{number % 256}.0/24" for number in range(MAX_RECEIVED)]
@@ -113,7 +111,6 @@ def test_a_leak_of_rejected_prefixes_resets_the_session():
 
 
 @needs_bird
-@pytest.mark.slow
 @in_namespace
 def test_an_internal_ipv6_session():
     neighbour = Neighbour("fd00:1::2", 65000, 65000, 5, ("2001:db8::/32",), frozenset({"2001:db8:5::/48"}))
@@ -124,7 +121,6 @@ def test_an_internal_ipv6_session():
 
 
 @needs_bird
-@pytest.mark.slow
 @in_namespace
 def test_a_session_with_a_password():
     with socket.socket() as probe, pytest.raises(OSError, match=r"Invalid argument|not available") as caught:

@@ -15,9 +15,9 @@ from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
+from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.host_firewall import run
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_wan_wires, changed
 from tests.unit.wan.engine.dns_responses import answer
 from tests.unit.wan.engine.segments import segment

@@ -17,8 +17,8 @@ from apps.wan.formats.gateway_spec import StandbySpec, parse_pair_spec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.daemons import process_end
 from nfvportal.linux.uplinks import held_addresses
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.agent.specs import DUAL, add_lan
 
 pytestmark = pytest.mark.skipif(

@@ -14,8 +14,8 @@ from apps.wan.engine.dhcp_options import check_option
 from apps.wan.formats.lan_spec import Dhcp, Host, LanSpec, Network
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_command
+from tests.device.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 PIECES = [*"019abfsx.,:/- #*", "10.1.1.2", "10.9.0.0/16", "a.example", "text:", "tag:", "9" * 30, "a" * 60]
 

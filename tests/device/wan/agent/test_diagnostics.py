@@ -18,11 +18,11 @@ from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import endpoint_names
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.agent import portal_names
+from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent import tunnel_bed
 from tests.device.wan.agent.host_firewall import BRANCH, nft, shell
 from tests.device.wan.agent.tunnel_bed import elsewhere, inside, joined, spec_of, states
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 
 pytestmark = tunnel_bed.needs_wireguard
 IDS = itertools.count(1)
@@ -78,7 +78,6 @@ def settings_for_tests(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(tunnel_bed, "PORTS", {"fiber": first, "lte": first + 1})
 
 
-@pytest.mark.slow
 @in_namespace
 def test_faults_at_a_headquarters_are_named_with_their_fixes(tmp_path: Path) -> None:
     port = tunnel_bed.PORTS["lte"]

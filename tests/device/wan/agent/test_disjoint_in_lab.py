@@ -12,7 +12,6 @@ from tests.device.wan.agent.branch import GATEWAYS, gateway_spec, running_branch
 from tests.device.wan.agent.one_address import CLIENT_NODE, PORTS, announce_ports
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.lab
 MULTIPLIER = 50
 PROGRAM = [sys.executable, "-m", "tests.device.wan.agent.one_address"]
 REVISIONS = itertools.count(2)

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.device.in_namespace import in_namespace
 from tests.device.wan.agent.tunnel_bed import PORTS
 from tests.device.wan.agent.two_sites import Site, two_sites
 from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
 pytestmark = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"
@@ -116,7 +116,6 @@ def _is_settled(site: Site) -> bool:
     return has_providers and all(each["is_up"] for each in report["tunnels"])
 
 
-@pytest.mark.slow
 @in_namespace
 def test_the_kernel_state_returns_after_every_disturbance(tmp_path: Path) -> None:
     chance = random.Random(SEED)

@@ -6,9 +6,9 @@ from apps.wan.agent.failover_tests.link_cuts import TABLE, LinkCuts
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.nftables import has_table
+from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.copied_packets import datagram, numbers, state_of, wire
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.agent.specs import GATEWAY, add_lan, add_wan_wires
 
 WELL = {12: state_of(fiber=("up", 3), dsl=("up", 3))}

@@ -15,6 +15,7 @@ from apps.wan.agent.tunnels import endpoint_names
 from apps.wan.agent.tunnels.endpoint_names import EndpointNames
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from nfvportal.agent import portal_names
+from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.tunnel_bed import (
     HEADQUARTERS,
     Kept,
@@ -26,7 +27,6 @@ from tests.device.wan.agent.tunnel_bed import (
 )
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import eventually
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.unit.wan.agent.specs import changed
 
 pytestmark = needs_wireguard

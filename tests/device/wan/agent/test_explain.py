@@ -15,9 +15,9 @@ from nfvportal.inventory.models import Device, Site
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.trace_records import Packet
 from nfvportal.linux.tracer import trace_packet
+from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.reserved_load import reservation
 from tests.support.explained import answer_of, answering, explained, predicted, really, subjects
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, PROXY, Context, add_lan, add_wan_wires
 
 pytestmark = pytest.mark.skipif(
@@ -100,7 +100,6 @@ def record_answers(folder):
     (folder / "answers.json").write_text(json.dumps(answers))
 
 
-@pytest.mark.lab
 @pytest.mark.django_db
 def test_each_feature_names_its_part(tmp_path):
     record_answers(tmp_path)

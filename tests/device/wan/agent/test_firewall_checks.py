@@ -23,9 +23,9 @@ from apps.wan.formats.gateway_spec import GatewaySettings, StandbySpec, parse_pa
 from apps.wan.formats.lan_spec import Dhcp, Forward, LanSpec, Network
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
+from tests.device.in_namespace import add_wire, in_namespace
 from tests.device.wan.agent.host_firewall import BRANCH, nft, shell
 from tests.device.wan.agent.tunnel_bed import spec_of
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace
 
 HOST, SERVER = "10.1.1.10", "10.2.0.10"
 DOCKER = """*filter

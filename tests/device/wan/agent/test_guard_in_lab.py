@@ -15,8 +15,6 @@ from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 
 pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.lab,
     pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"),
 ]
 OPEN_PORT, CLOSED_PORT, MODEM = 22, 23, "192.168.1.1"

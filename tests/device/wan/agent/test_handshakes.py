@@ -11,8 +11,8 @@ from apps.wan.agent.proxy.handshakes import Handshakes
 from apps.wan.agent.proxy.interception import _delay_rules
 from apps.wan.agent.proxy.relay import Carried
 from nfvportal.linux.nftables import nft
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 PLACE = ("127.78.0.7", 4785)
 

@@ -14,9 +14,9 @@ from apps.wan.agent.host import Host
 from apps.wan.engine.multipath_switches import HOST_SWITCHES, SENDER_BYTES
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.syscalls import write_sysctls
+from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.mptcp_connection import connected
 from tests.support.waiting import eventually
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import HOST, Context, changed
 
 pytestmark = pytest.mark.skipif(

@@ -14,9 +14,9 @@ from apps.wan.agent.qos.steering import ClassSteering
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.sysctls import IPV6, forward_ipv6
+from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.ipv6_routes import KIND, left_by
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import CLASSES, DUAL, add_wan_wires
 
 BACKUP = {"name": "backup", "match": ["fd00:9::7/128"], "share": 0.2, "avoids": ["dsl"]}

@@ -9,8 +9,8 @@ import pytest
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.stall_profiles import StallProfiles
 from apps.wan.engine.silence_habit import BUCKET_COUNT, SilenceHabit
+from tests.device.in_namespace import in_namespace
 from tests.device.wan.agent.pair_specs import at_headquarters, pair, state_of
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 from tests.unit.wan.agent.specs import Context, changed
 
 

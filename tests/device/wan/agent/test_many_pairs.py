@@ -13,9 +13,9 @@ from apps.wan.formats.gateway_spec import MAX_PAIRS
 from nfvportal.agent.service import OPEN_FILES
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.descriptors import RESERVED_COUNT
+from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.many_pairs import HEADQUARTERS, ManyPairs, address, failures, states
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.unit.wan.agent.specs import Context
 
 # More patient than real ones: the process that is all branches shares this machine with other tests.
@@ -48,7 +48,6 @@ def limit_files(count: int) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(count, most), most))
 
 
-@pytest.mark.scenario
 @in_namespace
 def test_the_most_pairs_are_applied_and_heard_under_the_file_limit_of_the_service() -> None:
     async def live() -> None:

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from nfvportal.linux.mptcp import PASSING_ID, MptcpEndpoint, MptcpKernel, _subflow
 from nfvportal.linux.netlink import NetlinkError
+from tests.device.in_namespace import add_wire, in_namespace, ip_json
 from tests.device.wan.agent.mptcp_connection import connected
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip_json
 
 pytestmark = pytest.mark.skipif(
     not Path("/proc/sys/net/mptcp").is_dir(), reason="this kernel has no Multipath TCP"

@@ -16,10 +16,10 @@ import pytest
 from apps.wan.agent.proxy import part
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Netlink
+from tests.device.in_namespace import in_namespace
 from tests.device.wan.agent.proxy_specs import BRANCH, HUB, at, without_realtime
 from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 from tests.unit.wan.agent.specs import GATEWAY, own_gateway
 
 SERVER = ("10.2.0.10", 80)

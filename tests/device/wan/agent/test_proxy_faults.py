@@ -14,10 +14,10 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import run_program
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.syscalls import write_sysctls
+from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.many_pairs import ManyPairs
 from tests.device.wan.agent.proxy_specs import BRANCH, HUB_PROXY, PROBE, without_realtime
 from tests.support.waiting import PATIENCE_S
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.agent.specs import PROXY, add_lan, add_wan_wires, own_gateway
 
 HUB = {**BRANCH, "side": "b", "remote_prefixes": [], "proxy": HUB_PROXY}

@@ -13,8 +13,8 @@ import pytest
 
 from apps.wan.agent.proxy import relay
 from apps.wan.agent.proxy.relay import CHUNK_BYTES, IPPROTO_MPTCP, Carried, open_socket, read_exactly
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
 PAIR = 7
 # Small buffers make the relay's writes partial.

@@ -14,8 +14,8 @@ from nfvportal.linux.nftables import NftTable, nft
 from nfvportal.linux.policy_routes import PolicyRoutes, RouteChanges
 from nfvportal.linux.repairs import RepairLog, record_repair
 from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
+from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.web import eventually
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip
 from tests.unit.wan.agent.specs import GATEWAY, HOST, Context, add_wan_wires
 
 TABLE = """table inet ours {

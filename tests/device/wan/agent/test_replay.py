@@ -19,9 +19,9 @@ from apps.wan.engine.hedging import Hedge
 from apps.wan.engine.map_planner import Move
 from apps.wan.engine.packet_repair import as_on_wire
 from apps.wan.engine.unacknowledged import LAYOUTS, data_of
+from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.replay_wires import RATE_BPS, UDP, Wire, frame, two_links
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 from tests.unit.wan.engine.segments import pseudo_header, segment, summed
 
 PEER_MAC = "02:00:00:00:00:02"

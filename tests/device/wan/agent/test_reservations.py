@@ -13,11 +13,11 @@ import pytest
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.replay_ring import ReplayRing
 from nfvportal.lib.errors import InvalidInputError
+from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.device.wan.agent import two_sites
 from tests.device.wan.agent.host_firewall import run
 from tests.device.wan.agent.reserved_load import reservation
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import CLASSES, DUAL, PROXY, Context, add_lan, add_wan_wires
 
 PAYLOAD = b"reserved?"
@@ -124,7 +124,6 @@ def test_other_reservations_keep_their_queues_and_problems_are_reported(tmp_path
     with_gateway(tmp_path, body)
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("wg"), reason="needs wireguard-tools")
 @in_namespace
 def test_probes_pass_both_queues_of_a_wireguard_link(tmp_path):

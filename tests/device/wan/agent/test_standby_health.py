@@ -3,7 +3,7 @@
 from apps.wan.agent.standby import health
 from apps.wan.agent.standby.health import AGENT_SCORE, UPLINK_SCORES, Uplink, UplinkHealth
 from apps.wan.agent.standby.vrrp import BASE_PRIORITY
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.device.in_namespace import in_namespace, ip
 
 HOLD_DOWN_S = 12
 

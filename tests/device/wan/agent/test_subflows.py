@@ -17,10 +17,10 @@ from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.sysctls import forward_ipv6
+from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.ipv6_routes import KIND, left_by
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.support.web import eventually
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import DUAL, add_wan_wires, changed
 
 SYN, ACK = 0x02, 0x10

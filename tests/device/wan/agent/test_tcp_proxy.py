@@ -13,8 +13,6 @@ from tests.device.wan.agent.plain_tcp import END_PORT, PORTS
 from tests.support.confined import assert_status_confined
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.lab
-
 PLAIN = [sys.executable, "-m", "tests.device.wan.agent.plain_tcp"]
 HOSTS = {"branch-legacy": "10.1.1.20", "hq-server": "10.2.0.10"}
 SITES = [f"10.1.{index}.0/24" for index in (1, 2, 3)], ["10.2.0.0/24"]

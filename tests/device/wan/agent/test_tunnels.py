@@ -15,6 +15,7 @@ from apps.wan.agent.tunnels import wireguard
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import daemons
 from nfvportal.linux.commands import CommandTimeoutError
+from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.tunnel_bed import (
     HEADQUARTERS,
     PORTS,
@@ -29,7 +30,6 @@ from tests.device.wan.agent.tunnel_bed import (
     wire,
 )
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import add_wire, in_namespace, ip, ip_json
 
 pytestmark = needs_wireguard
 PORT, SIZE = 5998, 200_000

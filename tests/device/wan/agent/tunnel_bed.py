@@ -13,8 +13,8 @@ import pytest
 
 from apps.wan.agent.gateway import Gateway
 from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
+from tests.device.in_namespace import ip
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import ip
 from tests.unit.wan.agent.specs import GATEWAY, Context, changed
 
 needs_wireguard = pytest.mark.skipif(

@@ -11,7 +11,7 @@ from apps.chains.engine.nfs.foreign import FOREIGN
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.lib.errors import InvalidInputError
 from tests.device.chains.agent.foreign_bed import OPEN, with_tool
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
+from tests.device.in_namespace import in_namespace
 
 
 def test_every_foreign_type_has_a_program() -> None:

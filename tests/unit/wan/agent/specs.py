@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from apps.wan.agent.gateway import Gateway
-from tests.unit.nfvportal.agent.in_namespace import add_wire, ip, ip_json
+from tests.device.in_namespace import add_wire, ip, ip_json
 
 GATEWAY: dict[str, Any] = {
     "side": "a",

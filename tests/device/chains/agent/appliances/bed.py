@@ -15,9 +15,9 @@ from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.device.chains.agent.attachment.box import DENIED_PORT, ROUTER, UPLINK
 from tests.device.chains.agent.rack_chains import chain_of
+from tests.device.in_namespace import ip
 from tests.support.journal import journal_of
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import ip
 
 FILE = random.Random(1).randbytes(3_000_000)
 FILE_DIGEST = hashlib.sha256(FILE).hexdigest()

@@ -41,11 +41,10 @@ from tests.device.chains.agent.attachment.box import (
 )
 from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
 from tests.device.chains.agent.foreign_bed import skip_without_rewriting, with_tool
+from tests.device.in_namespace import ip
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import ip
 
-pytestmark = pytest.mark.lab
 PASSES, TIMES_OUT, IS_REFUSED = (0, FILE_DIGEST, ""), (28, "", ""), (7, "", "")
 WEB = f"http://{SERVER}"
 

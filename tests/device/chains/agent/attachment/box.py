@@ -25,11 +25,11 @@ from apps.chains.formats.device_spec import SPLIT_BY
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
 from tests.device.chains.agent.rack_chains import in_sequence
+from tests.device.in_namespace import ip
 from tests.support.journal import journal_of
 from tests.support.rack import MACS, SERVERS, Rack, Run
 from tests.support.transfer import exchange
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import ip
 
 ROLE = "chains.classifier"
 CLIENT, CLIENT_6, ROUTER, ROUTER_6 = "10.1.0.10", "2001:db8:1::10", "10.1.0.1", "2001:db8:1::1"

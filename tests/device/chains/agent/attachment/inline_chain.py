@@ -3,7 +3,7 @@
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import offloads_of
 from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, DENIED_PORT
-from tests.unit.nfvportal.agent.in_namespace import ip, ip_json
+from tests.device.in_namespace import ip, ip_json
 
 PUBLIC = "192.0.2.99"
 RULES = [

@@ -29,12 +29,11 @@ from tests.device.chains.agent.attachment.offloading import (
 from tests.device.chains.agent.attachment.offloading import _prerequisites as _prerequisites
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.rack_chains import ONE, chain_of
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.examples import repetitions
 from tests.support.old_kernel import refuse_new_features
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
-pytestmark = pytest.mark.lab
 BALANCER = (
     "lb",
     "load_balancer",

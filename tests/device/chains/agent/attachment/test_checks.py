@@ -11,7 +11,7 @@ from apps.chains.agent.classifier.attachment.spec import parse_attachment
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux import commands
 from nfvportal.linux.netlink import Netlink
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
+from tests.device.in_namespace import in_namespace, ip
 
 SPEC = {"mode": "transparent", "ingress": "lan0", "egress": "wan0"}
 

@@ -6,8 +6,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-import pytest
-
 from apps.chains.engine.plane.compile import CLASSIFIER
 from tests.device.chains.agent.attachment.box import DENIED_PORT, OPEN_PORT, ROLE, specs_of
 from tests.device.chains.agent.rack_chains import ONE, chain_of
@@ -15,7 +13,6 @@ from tests.device.wan.agent.branch import running_branch
 from tests.support.rack import MACS, loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until
 
-pytestmark = pytest.mark.lab
 HQ, SIZE_BYTES = "10.2.0.10", 5_000_000
 TRANSFER = [sys.executable, "-m", "tests.support.transfer"]
 RULES = [

@@ -33,12 +33,10 @@ from tests.device.chains.agent.attachment.inline_chain import (
     nft,
 )
 from tests.device.chains.agent.rack_chains import ONE, chain_of
+from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.support.rack import loops_ensure
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip, ip_json
-
-pytestmark = pytest.mark.lab
 
 
 @pytest.fixture(scope="module", autouse=True)

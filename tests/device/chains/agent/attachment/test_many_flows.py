@@ -22,10 +22,10 @@ from tests.device.chains.agent.attachment.offloading import (
 )
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.rack_chains import chain_of
+from tests.device.in_namespace import in_namespace
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
-pytestmark = [pytest.mark.lab, needs_bpf]
+pytestmark = needs_bpf
 
 
 @in_namespace

@@ -4,8 +4,6 @@ import random
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
-
 from nfvportal.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import SERVER, running_box
 from tests.device.chains.agent.attachment.offloading import (
@@ -15,10 +13,8 @@ from tests.device.chains.agent.attachment.offloading import (
 )
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.rack_chains import chain_of
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
-
-pytestmark = pytest.mark.lab
 
 
 def ring_sizes_mb(pid: int) -> list[int]:

@@ -8,10 +8,8 @@ from nfvportal.lab.bring_up import require_tools
 from tests.device.chains.agent.attachment.box import CLIENT_6, DENIED_PORT, SERVER, SERVER_6, running_box
 from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC
 from tests.device.chains.agent.rack_chains import chain_of
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.rack import loops_ensure
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
-
-pytestmark = pytest.mark.lab
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -35,12 +35,11 @@ from tests.device.chains.agent.attachment.offloading import FLOWS, MONITOR
 from tests.device.chains.agent.attachment.stacked_chains import SITE, SLICE, Stack
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.rack_chains import chain_of
+from tests.device.in_namespace import in_namespace
 from tests.support.nf_packages import Environment
 from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
-pytestmark = pytest.mark.lab
 EXAMPLE = CHECKOUT / "examples/dns_filter"
 TCP_4, UDP_4 = FLOWS[0], FLOWS[4]
 VIP = "192.0.2.80"

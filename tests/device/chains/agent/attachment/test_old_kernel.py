@@ -23,12 +23,12 @@ from tests.device.chains.agent.attachment.box import (
 from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC, machine
 from tests.device.chains.agent.rack_chains import chain_of
 from tests.device.chains.agent.switch_bed import on_one_processor
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.old_kernel import UDP_SEGMENT, refuse_new_features
 from tests.support.rack import loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace, ip
 
-pytestmark = [pytest.mark.lab, pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")]
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -19,12 +19,11 @@ from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.device.chains.agent.programs.program_chain import program_chain
 from tests.device.chains.agent.rack_chains import ONE, chain_of
+from tests.device.in_namespace import in_namespace
 from tests.support.examples import examples
 from tests.support.waiting import wait_until
 from tests.unit.chains.agent.programs.traffic import ACK, SYN, tls_flights
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
-pytestmark = pytest.mark.lab
 WORDS = {"first": b"first-signature", "second": b"another one", "watch": b"seen"}
 FIRST, SECOND, WATCH = (
     (name, "ids" if name == "watch" else "ips", {"signatures": [{"name": name, "pattern": word.decode()}]})

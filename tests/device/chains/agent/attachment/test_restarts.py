@@ -5,8 +5,6 @@ import socket
 import subprocess
 from contextlib import ExitStack
 
-import pytest
-
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
@@ -21,11 +19,9 @@ from tests.device.chains.agent.attachment.box import (
     running_box,
 )
 from tests.device.chains.agent.attachment.restarting import RULES, guarded_chain, nf, restart
+from tests.device.in_namespace import in_namespace
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
-
-pytestmark = pytest.mark.slow
 
 
 def connect(box, stack):

@@ -31,11 +31,10 @@ from tests.device.chains.agent.attachment.offloading import (
 )
 from tests.device.chains.agent.attachment.stacked_chains import SITE, SLICE, Stack
 from tests.device.chains.agent.attachment.wire import Wire
+from tests.device.in_namespace import in_namespace
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
-pytestmark = pytest.mark.lab
 TCP_4, TCP_6, UDP_4 = FLOWS[0], FLOWS[2], FLOWS[4]
 GUARD = ("guard", "firewall", {"default": "allow", "rules": [{"action": "deny", "dst_port": 24}]})
 

@@ -9,8 +9,6 @@ from tests import CHECKOUT
 from tests.support.nf_packages import BROKEN, FAULTY, Environment, write_distribution
 from tests.system.package.installation import clean_environment
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def environment(tmp_path):

@@ -18,7 +18,6 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.sdk.nf import Profile
 from tests.unit.chains.agent.packages.package_bench import GOOD, Bench
 
-pytestmark = pytest.mark.slow
 CODE = """
 from nfvportal.sdk.nf import NetworkFunction, Profile, Verdict
 class Guard(NetworkFunction):

@@ -16,8 +16,6 @@ from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
 from tests.unit.chains.agent.programs.installing import install
 
-pytestmark = pytest.mark.lab
-
 
 def blocking(port: object) -> Chain:
     return program_chain(

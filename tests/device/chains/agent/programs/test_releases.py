@@ -12,7 +12,6 @@ from tests.device.chains.agent.programs.program_chain import passes_probe
 from tests.support.waiting import wait_until
 from tests.unit.chains.agent.programs.traffic import ACK, Connection, datagram, tls_flights
 
-pytestmark = pytest.mark.slow
 RULES = """
 drop tcp any any -> any any (msg:"word"; content:"SECRET"; sid:1;)
 alert tls any any -> any any (msg:"name"; tls.sni; content:"watched.example"; sid:2;)

@@ -15,7 +15,6 @@ from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.device.chains.agent.programs.program_chain import rule
 from tests.unit.chains.agent.programs.traffic import Connection, datagram
 
-pytestmark = pytest.mark.slow
 PORTS = iter(range(1000, 2000))
 
 

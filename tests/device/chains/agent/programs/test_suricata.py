@@ -24,8 +24,6 @@ from tests.device.chains.agent.programs.program_chain import rule
 from tests.support.confined import assert_confined
 from tests.unit.chains.agent.programs.traffic import Connection, datagram
 
-pytestmark = pytest.mark.slow
-
 
 @with_tool("suricata")
 def test_the_ips_drops_matches_in_both_directions_and_nothing_else() -> None:

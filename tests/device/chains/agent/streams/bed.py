@@ -8,8 +8,8 @@ from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance, ServiceTime
 from nfvportal.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6
+from tests.device.in_namespace import ip
 from tests.support.split_marker import PARAMS, Hosts, needs_suricata
-from tests.unit.nfvportal.agent.in_namespace import ip
 
 ENGINES = [
     pytest.param("", id="built-in"),

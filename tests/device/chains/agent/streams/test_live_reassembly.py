@@ -13,13 +13,12 @@ from nfvportal.linux.commands import run_command
 from nfvportal.linux.syscalls import inside_network, write_sysctls
 from tests.device.chains.agent.attachment.box import SERVER, running_box
 from tests.device.chains.agent.streams.bed import ENGINES, chain_with, hosts_of
+from tests.device.in_namespace import in_namespace
 from tests.support.examples import examples
 from tests.support.subflows import MARKER, SUBFLOW_COUNTS, capture
 from tests.support.transfer import exchange
 from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.nfvportal.agent.in_namespace import in_namespace
 
-pytestmark = [pytest.mark.lab, pytest.mark.slow]
 TCP_FASTOPEN_CONNECT = 30
 
 

@@ -20,10 +20,10 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.descriptors import readable
 from tests import CHECKOUT
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
+from tests.device.in_namespace import ip
 from tests.support.waiting import wait_until
 from tests.unit.chains.agent.programs.installing import install
 from tests.unit.chains.agent.programs.traffic import Connection, datagram
-from tests.unit.nfvportal.agent.in_namespace import ip
 
 EXAMPLE = CHECKOUT / "examples/programs/port_watch.yaml"
 FLOW_EXPORT = EXAMPLE.with_name("flow_export.yaml")
