@@ -14,7 +14,6 @@ from unittest.mock import patch
 
 from nfvportal.linux.daemons import process_end
 from nfvportal.plane.jit.directory import cache_directory
-from tests.bed.client import ENDED
 from tests.bed.network import (
     PORTAL_ADDRESS,
     inside,
@@ -31,6 +30,8 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 # Arguments of env: in the checkout, Python would import that instead of the archive.
 FROM_ARCHIVE = ("-C", "/")
+# An agent's default is the Python below our environment, which has none of its packages.
+BASE_PYTHON = f"PATH={Path(sys.executable).resolve().parent}:{os.environ['PATH']}"
 EXPORT = "config/export?format=json"
 
 
@@ -87,7 +88,7 @@ class Bed:
         """
         shell = f"NFV_AGENT_FOLDER={self.agent_folder(device)} sh -s -- --foreground"
         command = command.replace("$(command -v sudo) sh", shell)
-        log = self._start(self._agents, device, "env", *environment, "sh", "-c", command)
+        log = self._start(self._agents, device, "env", BASE_PYTHON, "env", *environment, "sh", "-c", command)
         wait_until(lambda: "is enrolled" in log.read_text(), f"{device} enrols")
 
     def start_agent(self, device: str) -> None:
@@ -144,9 +145,19 @@ class Bed:
 
     def _restore(self, configuration) -> None:
         operator = self.operator
-        path = f"config/runs/{operator.post('config/apply?prune=true&force=true', configuration)['id']}"
-        operator.wait(lambda: operator.get(path)["state"] in ENDED, "the configuration is restored")
-        assert operator.get(path)["state"] == "succeeded", operator.get(path)
+        kept = {device["name"] for device in configuration["devices"]}
+        active = [
+            row["name"]
+            for row in operator.rows("inventory/devices")
+            if row["name"] not in kept and row["roles"]
+        ]
+        if active:  # such a device can be deleted only after its uses, and then its roles
+            operator.prune_to(
+                {name: rows for name, rows in configuration.items() if name not in ("sites", "devices")}
+            )
+        for name in active:
+            operator.change("inventory/devices", name, roles=[])
+        operator.prune_to(configuration)
         pending = "SELECT 1 FROM inventory_devicemark"
         operator.wait(lambda: not self.portal.ask(pending), "the desired states are computed")
         for device in operator.rows("inventory/devices"):

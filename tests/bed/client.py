@@ -127,14 +127,16 @@ class Operator:
 
     def finish(self, job_id: str) -> Any:
         """Wait for a job, which must succeed; return its result."""
-
-        def ended() -> Any:
-            job = self.get(f"jobs/{job_id}")
-            return job["state"] in ENDED and job
-
-        job = self.wait(ended, f"job {job_id} ends")
+        job = self._wait_ended(f"jobs/{job_id}")
         assert job["state"] == "succeeded", job["error"]
         return job["result"]
+
+    def _wait_ended(self, path: str) -> Any:
+        def ended() -> Any:
+            found = self.get(path)
+            return found["state"] in ENDED and found
+
+        return self.wait(ended, f"{path} ends")
 
     def run_job(self, path: str, body: dict[str, Any] | None = None) -> Any:
         return self.finish(self.start_job(path, body))
@@ -143,6 +145,12 @@ class Operator:
 
     def import_csv(self, table: str, text: str) -> None:
         self.run_job(f"{table}/import", {"csv": text})
+
+    def prune_to(self, configuration: dict[str, Any]) -> None:
+        """Apply a configuration, and delete what its sections omit."""
+        started = self.post("config/apply?prune=true&force=true", configuration)
+        run = self._wait_ended(f"config/runs/{started['id']}")
+        assert run["state"] == "succeeded", f"{run['error']}: {run['errors']}"
 
     def device_id(self, name: str) -> int:
         return self.row("inventory/devices", name)["id"]

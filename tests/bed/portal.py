@@ -49,8 +49,8 @@ PATIENCE = """
 from apps.wan.models import SitePair
 from nfvportal.inventory.desired_states import devices_mark
 for pair in SitePair.objects.all():
-    pair.probe_interval_ms = 30
-    pair.probe_multiplier = 10
+    pair.probe_interval_ms = 60
+    pair.probe_multiplier = 5
     pair.hold_max_s = 2
     pair.save()
     devices_mark([pair.gateway_a_id, pair.gateway_b_id])
