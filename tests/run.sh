@@ -5,10 +5,10 @@ set -u
 cd "$(dirname "$0")/.."
 BIN=.venv/bin
 PYTEST="$BIN/python -m pytest"
-PARALLEL='--dist loadgroup --no-loadscope-reorder -n'
+PARALLEL='--dist loadgroup --no-loadscope-reorder --max-worker-restart 0 -n'
 LOGS=.pytest_cache/logs
 # More workers than cores: many slow tests wait for a timer or a daemon.
-WORKERS=${WORKERS:-6}
+WORKERS=${WORKERS:-5}
 started_s=$(date +%s)
 failed=''
 mkdir -p $LOGS

@@ -8,15 +8,22 @@ import contextlib
 import json
 import os
 import signal
+import time
 from pathlib import Path
+from statistics import mean
 
 import pytest
 from xdist.scheduler import LoadGroupScheduling
+
+from nfvportal.plane.waiting import running_count
 
 PARTS = ("fast", "slow", "device", "demo", "system", "timing")
 DURATIONS = Path(__file__).with_name("durations.json")
 # More portals than this starve each other on two cores, and their links seem to fail.
 PORTALS_AT_ONCE = 3
+# With more runnable threads per core, another test would only slow the portals down, which use CPU time meanwhile.
+CROWDED_PER_CORE = 2
+YIELD_AT_MOST_S = 60
 _worker_pids: list[int] = []
 
 
@@ -38,6 +45,34 @@ def _has_portal(batch: str) -> bool:
     return batch.startswith("tests/system/")
 
 
+def _takes_portals(worker_id: str) -> bool:
+    return int(worker_id.removeprefix("gw")) < PORTALS_AT_ONCE
+
+
+def _is_crowded() -> bool:
+    counts = []
+    for _ in range(10):
+        time.sleep(0.05)
+        counts.append(running_count() - 1)
+    return mean(counts) > CROWDED_PER_CORE * len(os.sched_getaffinity(0))
+
+
+class SpareWorker:
+    """Starts a file only when the cores have time for it, as ``make --load-average`` does."""
+
+    def __init__(self) -> None:
+        self._path = None
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_protocol(self, item):
+        if item.path != self._path:
+            self._path = item.path
+            deadline_s = time.monotonic() + YIELD_AT_MOST_S
+            while _is_crowded() and time.monotonic() < deadline_s:
+                time.sleep(1)
+        return (yield)
+
+
 def pytest_addoption(parser):
     parser.addoption("--part", action="append", choices=PARTS, help="run only these parts of the suite")
 
@@ -46,6 +81,8 @@ def pytest_configure(config):
     """Linux shares CPU time between sessions. In a common one, all workers would get as much as one daemon."""
     if hasattr(config, "workerinput"):
         os.setsid()
+        if not _takes_portals(config.workerinput["workerid"]):
+            config.pluginmanager.register(SpareWorker())
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -58,6 +95,14 @@ def pytest_keyboard_interrupt():
 
 def pytest_xdist_newgateway(gateway):
     _worker_pids.append(gateway.remote_exec("import os; channel.send(os.getpid())").receive())
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item):
+    """A test that drives many daemons must not starve between them. Only root may raise a session's share."""
+    if hasattr(item.config, "workerinput"):
+        with contextlib.suppress(OSError):
+            Path("/proc/self/autogroup").write_text("0" if part_of(item) in ("fast", "slow") else "-7")
 
 
 def pytest_collection_modifyitems(config, items):
@@ -77,7 +122,7 @@ class BatchScheduling(LoadGroupScheduling):
         return batch_of(nodeid) if group == nodeid else group
 
     def _assign_work_unit(self, node):
-        takes_portals = node in self.nodes[:PORTALS_AT_ONCE]
+        takes_portals = _takes_portals(node.gateway.id)
         allowed = [batch for batch in self.workqueue if takes_portals or not _has_portal(batch)]
         if not allowed:
             node.shutdown()
