@@ -148,3 +148,8 @@ def test_folders_have_only_what_they_promise():
 
 def test_one_launcher_starts_all_portals():
     assert files_matching(r'"up", "--(?:port|host|lab|no-lab)') == {"tests/bed/portal.py"}
+
+
+def test_the_scenario_in_the_guide_is_one_that_runs():
+    (shown,) = re.findall(r"```python\n(.*?)```", (CHECKOUT / "CONTRIBUTING.md").read_text(), re.DOTALL)
+    assert shown in (CHECKOUT / "tests/system/internet/test_example.py").read_text()

@@ -1,7 +1,7 @@
 """Raft without clock, socket or disk: ``Raft.step`` and ``Raft.tick`` return what to store, send and apply.
 
 Variants: vanilla, leader stickiness, PreVote, CheckQuorum. "Paper" is "In Search of an Understandable Consensus
-Algorithm", "thesis" is "Consensus: Bridging Theory and Practice". Tests are under ``tests/unit/cluster/``.
+Algorithm", "thesis" is "Consensus: Bridging Theory and Practice". Tests are under ``tests/*/cluster/``.
 
 | source | code | test |
 |---|---|---|
