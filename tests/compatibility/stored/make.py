@@ -4,7 +4,8 @@ The release is checked out from git history and runs its own ``up --check`` on t
 and a real failover. ``populate.py`` then adds rows to every app. The result, ``RELEASE.tar.gz``, holds:
 
 - ``database.sql``: a dump of the database;
-- ``state/``: the state directory without the servers' files and logs;
+- ``state/``: the state directory without the servers' files and logs. Since 0.11.0, ``state/agents/`` also has
+  the gateways' other files, the connection tables of a NAT, and the snapshots of an etcd member;
 - ``recorded.json``: the REST responses of that release, and the secrets in plain text;
 - since 0.7.0, ``config.yaml``, the output of ``config export``, and ``map/raft.log``, the log of a replicated map.
 
@@ -19,17 +20,33 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+from nfvportal.plane.jit.directory import cache_directory
 from nfvportal.supervise.postgres import binaries_find
 from tests.compatibility.history import release_extract
 from tests.support.services import Servers
 
 HERE = Path(__file__).resolve().parent
-STATE_FILES = ("secrets.json", "pg/PG_VERSION", "agents/*/token", "agents/*/desired.json", "captures/*")
+STATE_FILES = (
+    "secrets.json",
+    "pg/PG_VERSION",
+    "agents/*/token",
+    "agents/*/desired.json",
+    "captures/*",
+    "agents/gw-?/*.json",
+    "agents/gw-?/no-captures",
+    "agents/gw-?/summaries/*",
+    "agents/gw-?/wan.gateway/*.json",
+    "agents/*/chains.server/tables",
+    "agents/*/cluster.server/snapshots/*/*",
+)
 
 
 def record(release: str, source: Path, servers: Servers) -> None:
     state = servers.paths.state
     environment = {**os.environ, "NFV_STATE_DIR": str(state), "NFV_RUN_DIR": str(servers.paths.run)}
+    # Kernels whose source is unchanged are not compiled again. Health checks get a documentation address.
+    environment |= {"NFV_CACHE_DIR": str(cache_directory()), "INTERNET_TARGETS": "192.0.2.101"}
+    environment.pop("PYTHONDONTWRITEBYTECODE", None)
 
     def run(*arguments: str | Path) -> None:
         subprocess.run([sys.executable, *arguments], cwd=source, env=environment, check=True)
@@ -48,7 +65,7 @@ def record(release: str, source: Path, servers: Servers) -> None:
         for name in ("database.sql", "recorded.json", "config.yaml", "map/raft.log"):
             if (source / name).exists():
                 archive.add(source / name, name)
-        for path in sorted(path for pattern in STATE_FILES for path in state.glob(pattern)):
+        for path in sorted({path for pattern in STATE_FILES for path in state.glob(pattern)}):
             archive.add(path, f"state/{path.relative_to(state)}")
     if (source / "nfvportal/supervise/management/commands/backup.py").exists():
         run("manage.py", "backup", HERE / f"{release}-backup.tar.gz")

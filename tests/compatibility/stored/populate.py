@@ -25,6 +25,7 @@ from nfvportal.inventory.models import Device  # noqa: E402
 HAS_SHARED_ALARMS = find_spec("nfvportal.alarms") is not None
 HAS_SLICES = find_spec("apps.slices") is not None
 HAS_LAN = find_spec("apps.wan.services.lan") is not None
+HAS_SUMMARIES = find_spec("nfvportal.agent.spool") is not None
 PASSWORD = "password of olga"
 LISTS = (
     "tokens", "audit", "events", "jobs", "inventory/sites", "inventory/devices", "inventory/interfaces",
@@ -36,7 +37,8 @@ LISTS = (
     "interfaces/runs", "chains/attachment-points", "netbox/sources", "notifications/maintenance-windows",
     "slices/slices", "wan/bgp-neighbours", "wan/gateway-routing", "wan/networks", "wan/dhcp-reservations",
     "wan/port-forwards", "wan/zone-policies", "wan/lan-settings", "wan/standbys", "wan/failover-tests",
-    "chains/rule-sets", "chains/rule-set-versions", "chains/signature-overrides",
+    "chains/rule-sets", "chains/rule-set-versions", "chains/signature-overrides", "chains/appliances",
+    "config/changes", "wan/firewall-log", "wan/lan-hosts", "wan/tool-runs",
 )  # fmt: skip
 DETAILS = {
     "chains/chains": "name",
@@ -268,6 +270,28 @@ def add_slices_and_automation(client, user):
     devices_reconcile()
 
 
+def add_since_summaries():
+    """Add what came with 0.11.0; return further entries of ``recorded.json``, and further paths to record."""
+    from populate_devices import add_connection_tables, add_etcd_snapshot, add_learned_files, add_outage_files
+    from populate_history import add_appliances, add_changes, add_summaries, add_timeline
+
+    from nfvportal.inventory.desired_states import devices_reconcile
+    from nfvportal.servers.models import Server
+
+    start = timezone.now().replace(minute=0, second=0, microsecond=0) - timedelta(hours=3)
+    add_appliances()
+    add_summaries(start)
+    add_outage_files(start.timestamp() + 180)
+    add_learned_files()
+    paths = add_timeline(start)
+    etcd = add_etcd_snapshot()
+    nat = add_connection_tables()
+    add_changes()
+    devices_reconcile()
+    Server.objects.update(host_name="portal", state_dir="/var/lib/nfvportal")  # not the recording machine's
+    return {"etcd": etcd, "nat": nat, "summaries_since_s": start.timestamp()}, paths
+
+
 def measure_links():
     """The lab has stopped, and a slice is admitted only on links with a recent measurement."""
     from apps.wan.models import LinkLatest, LinkState
@@ -343,6 +367,10 @@ def main():
 
             further_paths = add_wan_history() + add_lan(user)
             add_rule_set(user)
+        if HAS_SUMMARIES:
+            entries, paths = add_since_summaries()
+            recorded |= entries
+            further_paths += paths
         add_slices_and_automation(client, user)
     recorded |= {"at_s": time.time(), "secrets": secrets, "responses": responses_of(client, further_paths)}
     Path(sys.argv[1]).write_text(json.dumps(recorded, indent=1))

@@ -10,13 +10,17 @@ from apps.chains.formats.rule_set_file import read_rule_set
 from apps.chains.models import RuleSet
 from apps.chains.services.rule_sets import version_store
 from apps.wan.models import ClassMonth, Drill, FailoverEvent, SitePair, Standby, WanLink
+from apps.wan.services import lan_reports
 from apps.wan.services.headquarters import headquarters_add
-from apps.wan.services.lan_reports import leases_ingest, usage_ingest
-from apps.wan.services.samples import hours_roll_up
 from apps.wan.services.standbys import standby_add
 from nfvportal.config.services import config_apply
 from nfvportal.inventory.models import Device
 from tests.wan.branches import device_make
+
+try:
+    from apps.wan.services.minutes import hours_roll_up
+except ModuleNotFoundError:  # 5dd0176
+    from apps.wan.services.samples import hours_roll_up
 
 GATEWAY = {"gateway": "plant-gw"}
 LAN = {
@@ -51,9 +55,14 @@ def add_lan(user):
     config_apply(LAN, actor="ci")
     gateway, now = Device.objects.get(name="plant-gw"), {"at_s": [time.time()]}
     lease = ["02:00:00:00:20:11", "10.101.20.11", "laptop", 3600]
-    leases_ingest(device_id=gateway.pk, columns={**now, "leases": [[lease]]})
+    leases = {**now, "leases": [[lease]]}
     talkers = {"hosts": [[["10.101.20.11", 9000, 800]]], "destinations": [[["192.0.2.80", 9000, 800]]]}
-    usage_ingest(device_id=gateway.pk, columns={**now, "interval_s": [10], **talkers})
+    usage = {**now, "interval_s": [10], **talkers}
+    if hasattr(lan_reports, "site_reports_ingest"):
+        lan_reports.site_reports_ingest([(gateway.pk, leases), (gateway.pk, usage)])
+    else:  # 5dd0176
+        lan_reports.leases_ingest(device_id=gateway.pk, columns=leases)
+        lan_reports.usage_ingest(device_id=gateway.pk, columns=usage)
     standby_add(standby=Standby(gateway=gateway, addresses=["lan0=10.101.1.1/24"]), actor=user)
     end = device_make("reserve", "reserve-gw", "wan.gateway", wan0=["203.0.113.6/30"]).interfaces.get()
     first = SitePair.objects.get(name="plant")
