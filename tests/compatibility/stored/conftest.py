@@ -1,8 +1,10 @@
 """Each release's data is upgraded once per test process; every test gets a copy of the result."""
 
+from datetime import UTC, datetime
 from functools import cache
 
 import pytest
+from django.utils import timezone
 
 from tests.compatibility.stored.installation import Installation
 
@@ -37,3 +39,9 @@ def upgraded(release, upgrade, tmp_path, django_db_blocker):
     with django_db_blocker.unblock(), installation.opened():
         yield installation
     installation.drop()
+
+
+@pytest.fixture
+def recorded_time(upgraded, monkeypatch):
+    """Set Django's clock to the time of the recording, whose summaries would otherwise be past their retention."""
+    monkeypatch.setattr(timezone, "now", lambda: datetime.fromtimestamp(upgraded.recorded["at_s"], UTC))

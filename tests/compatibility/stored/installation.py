@@ -20,9 +20,11 @@ from nfvportal.supervise.postgres import binaries_find
 from tests.compatibility.history import CHECKOUT
 
 HERE = Path(__file__).resolve().parent
-RELEASES = ("a82d4e8", "8486d07", "645a898", "5dd0176")
+RELEASES = ("a82d4e8", "8486d07", "645a898", "5dd0176", "2019441")
 # Those that have backups and agent updates; those that also have configuration files, examples and the replicated map.
 WITH_BACKUPS, WITH_CONFIGURATION = RELEASES[1:], RELEASES[2:]
+# Those that also have summaries, change records and etcd snapshots.
+WITH_SUMMARIES = RELEASES[4:]
 
 
 def database_url(name: str) -> str:
@@ -36,6 +38,14 @@ def query(name: str, sql: str) -> list[tuple]:
         return cursor.fetchall() if cursor.description else []
 
 
+def recording_unpack(release: str, folder: Path) -> None:
+    with tarfile.open(HERE / f"{release}.tar.gz") as archive:
+        for member in archive:
+            path = folder / member.name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(archive.extractfile(member).read())
+
+
 class Installation:
     """A state directory, and a database on the test server that starts as a copy of ``template``."""
 
@@ -47,11 +57,7 @@ class Installation:
 
     def unpack(self, release: str) -> None:
         """Unpack the release's files; the database stays as it is."""
-        with tarfile.open(HERE / f"{release}.tar.gz") as archive:
-            for member in archive:
-                path = self.folder / member.name
-                path.parent.mkdir(parents=True, exist_ok=True)
-                path.write_bytes(archive.extractfile(member).read())
+        recording_unpack(release, self.folder)
         self.recorded = json.loads((self.folder / "recorded.json").read_text())
 
     def load(self) -> None:

@@ -5,23 +5,26 @@ import os
 import signal
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import asynccontextmanager, contextmanager
 
 import pytest
 
 from apps.wan.models import SitePair
+from nfvportal.events.models import Event
 from nfvportal.inventory.agent_archive import agent_sha256
 from nfvportal.inventory.desired_states import device_reconcile
 from nfvportal.inventory.enrolment import enrolment_open
 from nfvportal.inventory.models import DesiredState, Device
+from nfvportal.inventory.summaries import summaries_store
 from nfvportal.jobs.models import Job, JobState
 from nfvportal.jobs.runner import run_job
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.supervise.tether import tether
-from tests.compatibility.history import has_release, release_extract
+from tests.compatibility.history import CHECKOUT, has_release, release_extract
 from tests.compatibility.stored.in_namespace import PORT
-from tests.compatibility.stored.installation import HERE, WITH_BACKUPS
+from tests.compatibility.stored.installation import HERE, WITH_BACKUPS, WITH_SUMMARIES
+from tests.compatibility.stored.values import SUMMARY, summarised_minutes
 from tests.support.web import eventually, in_database, web_serve
 
 pytestmark = pytest.mark.lab
@@ -36,13 +39,17 @@ sys.stdout.buffer.write(agent_archive())
 """
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _namespaces():
+    if reason := require_tools() or probe_isolation():
+        pytest.skip(f"no network namespaces: {reason}")
+
+
 @pytest.fixture
 def source(release, tmp_path):
     """The source tree of the test's ``release``."""
     if not has_release(release):
         pytest.skip(f"git history does not hold {release}: this needs a full clone")
-    if reason := require_tools() or probe_isolation():
-        pytest.skip(f"no network namespaces: {reason}")
     (tmp_path / "source").mkdir()
     release_extract(release, tmp_path / "source", "nfvportal", "apps", "pyproject.toml", "manage.py")
     return tmp_path / "source"
@@ -129,24 +136,42 @@ async def test_an_old_agent_enrols_works_and_updates_itself(source, upgraded, tm
             assert device.capabilities["archive"] == agent_sha256()
 
 
-@pytest.mark.parametrize("release", ["a82d4e8"])
-async def test_a_gateway_of_a82d4e8_reconnects_and_follows_changes(source, upgraded, tmp_path):
-    folder = upgraded.paths.agents / "gw-a"
+@asynccontextmanager
+async def stored_gateway(installation, code):
+    """Run a portal, and the agent in ``code`` on the recorded state directory of ``gw-a``."""
+    folder = installation.paths.agents / "gw-a"
     stored = json.loads((folder / "desired.json").read_text())
     (folder / "desired.json").write_text(json.dumps({"wan.gateway": stored["wan.gateway"]}))
     await in_database(without_sensor)
-    arguments = [
-        "-m",
-        "nfvportal.agent",
-        "--device",
-        "gw-a",
-        "--token-file",
-        folder / "token",
-        "--state-dir",
-        folder,
-    ]
-    async with web_serve(tmp_path) as server:
-        with gateway(server, source, *arguments, "--portal", server.agent_portal) as agent:
-            await change_is_applied(agent, folder, 11)
+    options = ["--device", "gw-a", "--token-file", folder / "token", "--state-dir", folder]
+    async with web_serve(installation.folder) as server:
+        with gateway(
+            server, code, "-P", "-m", "nfvportal.agent", *options, "--portal", server.agent_portal
+        ) as agent:
+            yield agent
+
+
+@pytest.mark.parametrize("release", ["a82d4e8"])
+async def test_a_gateway_of_a82d4e8_reconnects_and_follows_changes(source, upgraded):
+    async with stored_gateway(upgraded, source) as agent:
+        await change_is_applied(agent, upgraded.paths.agents / "gw-a", 11)
     device = await in_database(Device.objects.get, name="gw-a")
     assert "archive" not in device.capabilities, "it was the old agent"
+
+
+@pytest.mark.parametrize("release", WITH_SUMMARIES)
+@pytest.mark.usefixtures("recorded_time")
+async def test_an_updated_agent_delivers_what_the_old_one_has_queued(upgraded):
+    def spooled_minute():
+        summaries_store()
+        return summarised_minutes(upgraded).get(3)
+
+    folder = upgraded.paths.agents / "gw-a"
+    queued = json.loads((folder / "events.json").read_text())[-1]
+    events = Event.objects.filter(device_name="gw-a", type=queued["event"], data=queued["data"])
+    assert not await in_database(events.exists)
+    assert await in_database(spooled_minute) is None
+    async with stored_gateway(upgraded, CHECKOUT) as agent:
+        await change_is_applied(agent, folder, 11)
+        assert await eventually(lambda: in_database(spooled_minute)) == SUMMARY
+        assert await eventually(lambda: in_database(events.count)) == 1

@@ -17,7 +17,7 @@ from nfvportal.config.bundle import bundle_read
 from nfvportal.config.services import config_apply, config_export
 from nfvportal.inputs.documents import read_document
 from tests.compatibility.stored.installation import HERE, WITH_CONFIGURATION
-from tests.compatibility.stored.test_upgrade import differences
+from tests.compatibility.stored.values import differences
 
 pytestmark = pytest.mark.parametrize("release", WITH_CONFIGURATION)
 

@@ -32,6 +32,7 @@ from nfvportal.notices.models import Recipient
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.postgres import binaries_find, binaries_major
 from tests.compatibility.stored.installation import HERE, RELEASES, WITH_BACKUPS
+from tests.compatibility.stored.values import differences
 from tests.support.chains import deployed
 
 every_release = pytest.mark.parametrize("release", RELEASES)
@@ -58,16 +59,19 @@ ADDED_UNTIL_645A898 = (
     "cluster_deploymentclient", "cluster_deploymentmember", "interfaces_actionrun", "netbox_source", "slices_slice",
     "wan_bgpneighbour", "wan_gatewayrouting", "wan_reservation", "wan_reservationreport",
 )  # fmt: skip
+ADDED_UNTIL_5DD0176 = (
+    *ADDED_UNTIL_645A898, "chains_ruleset", "chains_rulesetversion", "chains_signatureoverride", "wan_classmonth",
+    "wan_dhcpreservation", "wan_drill", "wan_formerlink", "wan_lannetwork", "wan_lanreport", "wan_lansettings",
+    "wan_linkhour", "wan_linkminute", "wan_linksample", "wan_portforward", "wan_standby", "wan_usagehour",
+    "wan_zonepolicy",
+)  # fmt: skip
+ADDED_UNTIL_2019441 = (
+    *ADDED_UNTIL_5DD0176, "chains_appliance", "chains_chainminute", "config_changerecord", "config_changeset",
+    "inventory_queuedsummary", "inventory_summarystream", "wan_busiesthost", "wan_deniedconnection",
+    "wan_gatewayload", "wan_lanhost", "wan_minutepack", "wan_peerloss", "wan_toolrun",
+)  # fmt: skip
 # Tables that a release's recording must fill.
-FILLED = {
-    "645a898": ADDED_UNTIL_645A898,
-    "5dd0176": (
-        *ADDED_UNTIL_645A898, "chains_ruleset", "chains_rulesetversion", "chains_signatureoverride", "wan_classmonth",
-        "wan_dhcpreservation", "wan_drill", "wan_formerlink", "wan_lannetwork", "wan_lanreport", "wan_lansettings",
-        "wan_linkhour", "wan_linkminute", "wan_linksample", "wan_portforward", "wan_standby", "wan_usagehour",
-        "wan_zonepolicy",
-    ),
-}  # fmt: skip
+FILLED = {"645a898": ADDED_UNTIL_645A898, "5dd0176": ADDED_UNTIL_5DD0176, "2019441": ADDED_UNTIL_2019441}
 
 
 def lost_rows(before, after, rewritten):
@@ -84,20 +88,6 @@ def lost_rows(before, after, rewritten):
             if missing := [row for row in rows if json.dumps([row[name] for name in columns]) not in kept]:
                 lost[table] = missing
     return lost
-
-
-def differences(old, new, path):
-    """Yield where ``new`` lacks a value of ``old``; additional fields are no difference."""
-    if isinstance(old, dict) and isinstance(new, dict):
-        for name, value in old.items():
-            yield from differences(value, new.get(name, "<missing>"), f"{path}.{name}")
-    elif path.endswith(".cautions") and isinstance(new, list) and set(old) <= set(new):
-        return  # stored plans also get the warnings of later versions
-    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
-        for one, other in zip(old, new, strict=True):
-            yield from differences(one, other, f"{path}[]")
-    elif new != (pytest.approx(old, abs=1e-5, rel=0) if isinstance(old, float) else old):
-        yield path, old, new
 
 
 # Where responses may differ from the recorded ones, as patterns of the paths that ``differences`` yields.
@@ -217,6 +207,8 @@ def test_pages_show_the_stored_objects(upgraded):
         ("/sites/{id}/", "inventory_site"),
         ("/wan/pairs/{name}/", "wan_sitepair"),
         ("/slices/{name}/", "slices_slice"),
+        ("/config/changes/{id}/", "config_changeset"),
+        ("/wan/lan-hosts/{id}/", "wan_lanhost"),
     ):
         pages += [pattern.format(**row) for row in rows[table]]
     assert {page: client.get(page).status_code for page in pages} == dict.fromkeys(pages, 200)
@@ -288,10 +280,12 @@ def test_a_backup_replaces_another_portal(backup, upgraded, upgrade, monkeypatch
     upgraded.prepare()
     assert keys_ensure(upgraded.paths) != other_keys
     original = upgrade(backup)
-    left_out = {"wan_linksample", "wan_trafficbin", "servers_server"}  # not part of a backup
+    left_out = {"wan_linksample", "wan_trafficbin", "wan_toolrun", "servers_server"}  # not part of a backup
     backed_up = {table: rows for table, rows in original.before.items() if table not in left_out}
     assert lost_rows(backed_up, upgraded.tables(), REWRITTEN[backup]) == {}
-    upgraded.recorded = original.recorded
+    responses = dict(original.recorded["responses"])
+    responses.pop("wan/tool-runs/", None)
+    upgraded.recorded = original.recorded | {"responses": responses}
     with upgraded.opened():  # again, with the restored keys
         assert_secrets_open(upgraded)
         assert changed_responses(upgraded, backup, monkeypatch) == []
