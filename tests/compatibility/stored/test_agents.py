@@ -29,11 +29,12 @@ from tests.support.web import eventually, in_database, web_serve
 
 pytestmark = pytest.mark.lab
 ARCHIVE = """
-import sys, django
-django.setup()
+import sys
 try:
     from nfvportal.inventory.agent_archive import agent_archive
 except ModuleNotFoundError:  # 8486d07
+    import django
+    django.setup()
     from nfvportal.inventory.enrolment import agent_archive
 sys.stdout.buffer.write(agent_archive())
 """
