@@ -31,6 +31,11 @@ PROGRAMS = {
 }
 # Set by a process of the product for its own child; not a setting.
 INTERNAL_VARIABLES = {"NFV_MAKES_LOOPS"}
+# These read no setting and are slow to import, so they stay loaded between the runs of the settings module.
+WITHOUT_SETTINGS = re.compile(
+    r"nfvportal\.(lib|inputs|linux|plugins\.(explain|manifest|overview|schema|site_removal|timeline))\b"
+    r"|apps\.\w+\.(engine|declarations)\b"
+)
 SCHEMA_KEYS = {"$ref", "type", "nullable", "enum", "required"}
 PROTOCOL_METHODS = {"__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__"}
 PARAMETER = re.compile(r"<[^<>]+>|\(\?P<\w+>[^()]*\)|\{\w+\}")
@@ -297,7 +302,8 @@ def settings_run(given, stored=None):
 
     Path(os.environ["NFV_STATE_DIR"], "settings.json").write_text(json.dumps(stored or {}))
     for name in [name for name in sys.modules if name.partition(".")[0] in ("nfvportal", "apps")]:
-        del sys.modules[name]  # any module that the settings import may read a setting, once
+        if not WITHOUT_SETTINGS.match(name):
+            del sys.modules[name]  # any other module that the settings import may read a setting, once
     with mock.patch.dict(os.environ, given), mock.patch.object(os.environ, "get", recorded):
         try:
             values = runpy.run_path("nfvportal/settings.py", run_name="nfvportal.probed_settings")
