@@ -18,7 +18,7 @@ from tests.external.vm.kernels import install_kernels
 from tests.external.vm.network import HOST, HQ_HOST, WEB
 from tests.external.vm.site_chain import FIREWALL
 from tests.external.vm.waiting import wait_for, wait_for_value
-from tests.system.upgrades.test_agents import ARCHIVE
+from tests.system.upgrades.old_agents import ARCHIVE
 from tests.unit.compatibility.history import release_extract
 
 FOLDER = "/opt/nfvportal-agent"

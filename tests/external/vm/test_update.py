@@ -12,7 +12,7 @@ from tests.external.vm.images import Image
 from tests.external.vm.network import HOST, HQ_HOST, PORTAL_NAME
 from tests.external.vm.vlans import Host
 from tests.external.vm.waiting import wait_for
-from tests.system.upgrades.test_agents import archive_build
+from tests.system.upgrades.old_agents import archive_build
 from tests.unit.compatibility.history import release_extract
 
 RELEASE = "645a898"

@@ -9,12 +9,6 @@ from django.utils import timezone
 from tests.system.upgrades.installation import Installation
 
 
-def pytest_itemcollected(item):
-    item.add_marker("slow")
-    if "upgrade" in item.fixturenames:
-        item.add_marker(pytest.mark.xdist_group("upgrade"))
-
-
 @pytest.fixture(scope="session")
 def upgrade(tmp_path_factory):
     """Return a function: release -> its upgraded installation, with its rows from ``before`` and the ``output``."""

@@ -22,23 +22,12 @@ from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.supervise.tether import tether
 from tests import CHECKOUT
-from tests.unit.compatibility.history import has_release, release_extract
+from tests.support.web import eventually, in_database, web_serve
 from tests.system.upgrades.in_namespace import PORT
 from tests.system.upgrades.installation import HERE, WITH_BACKUPS, WITH_SUMMARIES
+from tests.system.upgrades.old_agents import archive_build
 from tests.system.upgrades.values import SUMMARY, summarised_minutes
-from tests.support.web import eventually, in_database, web_serve
-
-pytestmark = pytest.mark.lab
-ARCHIVE = """
-import sys
-try:
-    from nfvportal.inventory.agent_archive import agent_archive
-except ModuleNotFoundError:  # 8486d07
-    import django
-    django.setup()
-    from nfvportal.inventory.enrolment import agent_archive
-sys.stdout.buffer.write(agent_archive())
-"""
+from tests.unit.compatibility.history import has_release, release_extract
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -55,13 +44,6 @@ def source(release, tmp_path):
     (tmp_path / "source").mkdir()
     release_extract(release, tmp_path / "source", "nfvportal", "apps", "pyproject.toml", "manage.py")
     return tmp_path / "source"
-
-
-def archive_build(source, folder):
-    """Let the release build its own ``agent.zip`` in a new folder."""
-    folder.mkdir()
-    with (folder / "agent.zip").open("wb") as archive:
-        subprocess.run([sys.executable, "-c", ARCHIVE], cwd=source, stdout=archive, check=True)
 
 
 @contextmanager

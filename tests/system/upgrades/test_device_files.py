@@ -24,8 +24,8 @@ from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.portal_names import PortalNames
 from nfvportal.inventory.models import Device
 from nfvportal.sdk import Store, StoreError
-from tests.system.upgrades.installation import WITH_SUMMARIES, recording_unpack
 from tests.support.web import eventually, in_database
+from tests.system.upgrades.installation import WITH_SUMMARIES, recording_unpack
 
 pytestmark = pytest.mark.parametrize("release", WITH_SUMMARIES)
 ROLE = "wan.gateway"

@@ -31,9 +31,9 @@ from nfvportal.netbox.models import Source
 from nfvportal.notices.models import Recipient
 from nfvportal.supervise.keys import keys_ensure
 from nfvportal.supervise.postgres import binaries_find, binaries_major
+from tests.support.chains import deployed
 from tests.system.upgrades.installation import HERE, RELEASES, WITH_BACKUPS
 from tests.system.upgrades.values import differences
-from tests.support.chains import deployed
 
 every_release = pytest.mark.parametrize("release", RELEASES)
 first_release = pytest.mark.parametrize("release", ["a82d4e8"])
