@@ -14,12 +14,14 @@ import time
 GRACE_S = 10.0
 
 
-def group_states() -> set[tuple[int, str]]:
-    """Return (process group, state of a member as in ``ps``) for all processes."""
+def group_states(groups: set[int] | None = None) -> set[tuple[int, str]]:
+    """Return (process group, state of a member as in ``ps``) for all processes, or those of some groups."""
     found = set()
     for name in os.listdir("/proc"):  # noqa: PTH208  # pathlib doubles the start time
         if name.isdigit():
             try:
+                if groups is not None and os.getpgid(int(name)) not in groups:
+                    continue
                 with open(f"/proc/{name}/stat") as stat:  # noqa: PTH123  # as above
                     fields = stat.read().rpartition(")")[2].split()
             except OSError:

@@ -299,7 +299,8 @@ class Supervisor:
 
     def _continue_stopped(self) -> None:
         """Continue what was stopped (``SIGSTOP``) at two looks: it has not ended, yet all others wait for it."""
-        stopped = {group for group, state in janitor.group_states() if state == "T"}
+        groups = {child.pid for child in self.children}
+        stopped = {group for group, state in janitor.group_states(groups) if state == "T"}
         for child in self.children:
             if child.pid in stopped & self._stopped:
                 self.say(f"{child.spec.name} was stopped by a signal; resuming it")
