@@ -41,6 +41,7 @@ class VisibilityRenewal(bootsteps.StartStopStep):  # type: ignore[misc]  # Celer
         self.stop(consumer)
         channel = consumer.task_consumer.channel
         skip_restore_after_loss(channel)
+        skip_empty_redelivery(channel)
         self._timer_entry = consumer.timer.call_repeatedly(RENEW_EVERY_S, _renew, (channel,))
 
     def stop(self, consumer: Any) -> None:
@@ -66,6 +67,20 @@ def skip_restore_after_loss(channel: Any) -> None:
         return restore(*arguments, **options) if getattr(channel.connection, "client", None) else None
 
     channel.qos.restore_unacked = restore_if_connected
+
+
+def skip_empty_redelivery(channel: Any) -> None:
+    """Redeliver only if a message is overdue. Kombu would take and release a lock in Valkey for every check."""
+    qos = channel.qos
+    restore = qos.restore_visible
+
+    def restore_if_overdue(*arguments: Any, **options: Any) -> None:
+        with channel.conn_or_acquire() as client:
+            overdue_count = client.zcount(qos.unacked_index_key, 0, time.time() - qos.visibility_timeout)
+        if overdue_count:
+            restore(*arguments, **options)
+
+    qos.restore_visible = restore_if_overdue
 
 
 def _renew(channel: Any) -> None:
