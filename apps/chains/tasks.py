@@ -4,8 +4,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from celery import Task, shared_task
+from django.db.models import Expression
 
-from apps.chains.models import Chain
+from apps.chains.models import Chain, Deployment, DeploymentRequest, ManagedChain
 from apps.chains.services import (
     alarms,
     announcements,
@@ -25,8 +26,10 @@ from apps.chains.services import (
     scaling,
     telemetry,
 )
+from nfvportal.alarms.models import Alarm
 from nfvportal.events.models import Event
 from nfvportal.jobs.each import for_each
+from nfvportal.workers.work import Work
 
 
 @shared_task(name="chains.record_undeclared_write")
@@ -91,6 +94,17 @@ def reconcile() -> None:
     alarms.stacking_check()
 
 
+def reconcile_work(_now: Expression) -> Work:
+    """Live, changing, requested and managed chains, and alarms about manifests."""
+    return [
+        Deployment.objects.filter(is_active=True),
+        Deployment.objects.filter(status__in=deployments.CHANGING),
+        DeploymentRequest.objects.all(),
+        ManagedChain.objects.all(),
+        Alarm.objects.filter(kind=manifest_alarms.MANIFEST_INVALID, lasts=True),
+    ]
+
+
 @shared_task(name="chains.follow_fabric")
 def follow_fabric(event_id: int) -> None:
     """A classifier or server reported its state. A newer report may have replaced it already."""
@@ -114,11 +128,24 @@ def replan() -> None:
     )
 
 
+def replan_work(_now: Expression) -> Work:
+    """Live chains and blocked failovers."""
+    return [
+        Deployment.objects.filter(is_active=True),
+        Alarm.objects.filter(kind__in=(failover.BLOCKED, nf_health.APPLIANCE_DOWN), lasts=True),
+    ]
+
+
 @shared_task(name="chains.check_load")
 def check_load() -> None:
     """Compare the load of every deployed chain with its number of instances, and remove those that have drained."""
     for check in (scaling.drain_check, scaling.load_check):
         for_each(Chain.objects.filter(deployments__is_active=True), check, task="chains.check_load")
+
+
+def check_load_work(_now: Expression) -> Work:
+    """Live chains."""
+    return [Deployment.objects.filter(is_active=True)]
 
 
 @shared_task(name="chains.ingest_server_samples")

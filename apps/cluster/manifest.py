@@ -222,7 +222,15 @@ MANIFEST = AppManifest(
         "lab.fault_started": ["cluster.refresh_faults"],
         "lab.fault_cleared": ["cluster.refresh_faults"],
     },
-    schedule=[Periodic("cluster.read", 5, "telemetry", "poll the status of cluster members")],
+    schedule=[
+        Periodic(
+            "cluster.read",
+            5,
+            "telemetry",
+            "poll the status of cluster members",
+            when="apps.cluster.tasks:read_work",
+        )
+    ],
     jobs={"cluster.gameday": JobKind("apps.cluster.services.gamedays:run", "Game day")},
     config_sections={
         "cluster.clusters": "apps.cluster.config:Clusters",

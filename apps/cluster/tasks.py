@@ -4,13 +4,16 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from celery import shared_task
+from django.db.models import Expression
 
+from apps.cluster.models import Cluster
 from apps.cluster.services.p4_switches import p4_reports_store
 from apps.cluster.services.protections import requested_protections_apply
 from apps.cluster.services.readings import clusters_read, reports_take
 from apps.cluster.services.server_reports import server_reports_store
 from apps.cluster.services.switch_reports import switch_reports_store
 from nfvportal.live.publish import publish
+from nfvportal.workers.work import Work
 
 
 @shared_task(name="cluster.read")
@@ -18,6 +21,11 @@ def read() -> None:
     """Ask all clusters how they are, and protect those that waited for their members."""
     clusters_read()
     requested_protections_apply()
+
+
+def read_work(_now: Expression) -> Work:
+    """All clusters."""
+    return [Cluster.objects.all()]
 
 
 @shared_task(name="cluster.ingest_member_samples")

@@ -161,9 +161,23 @@ MANIFEST = AppManifest(
     bulk_reactions={"mptcp.announce_alarm": "apps.mptcp.services.announcements:announce_alarm_events"},
     reactions={"alarms.opened": ["mptcp.announce_alarm"], "alarms.closed": ["mptcp.announce_alarm"]},
     schedule=[
-        Periodic("mptcp.sweep", 2, "engine", "resume interrupted association; advance time in idle domains"),
-        Periodic("mptcp.deliver", 5, "notices", "retry webhooks that failed"),
-        Periodic("mptcp.expire", 5, "control", "end expired block rules; add new subflows to the others"),
+        Periodic(
+            "mptcp.sweep",
+            2,
+            "engine",
+            "resume interrupted association; advance time in idle domains",
+            when="apps.mptcp.tasks:sweep_work",
+        ),
+        Periodic(
+            "mptcp.deliver", 5, "notices", "retry webhooks that failed", when="apps.mptcp.tasks:deliver_work"
+        ),
+        Periodic(
+            "mptcp.expire",
+            5,
+            "control",
+            "end expired block rules; add new subflows to the others",
+            when="apps.mptcp.tasks:expire_work",
+        ),
         Periodic(
             "mptcp.retention",
             3600,

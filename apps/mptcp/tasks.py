@@ -4,8 +4,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from celery import shared_task
+from django.db.models import Expression
 
 from apps.mptcp import engine
+from apps.mptcp.models import AssociationDomain, Subscription, Verdict
 from apps.mptcp.services import (
     announcements,
     captures,
@@ -17,7 +19,8 @@ from apps.mptcp.services import (
     webhooks,
 )
 from nfvportal.events.models import Event
-from nfvportal.plane.jit.builds import is_ready
+from nfvportal.plane.jit.builds import is_ready, stamp_path
+from nfvportal.workers.work import Work
 
 
 @shared_task(name="mptcp.ingest_samples")
@@ -41,10 +44,21 @@ def sweep() -> None:
         samples.domains_sweep()
 
 
+def sweep_work(_now: Expression) -> Work:
+    """All domains, and kernels that are not compiled yet."""
+    stamp = stamp_path(engine.KERNEL_SET)
+    return [AssociationDomain.objects.all(), lambda: not stamp.exists()]
+
+
 @shared_task(name="mptcp.deliver")
 def deliver() -> None:
     """Tell subscribers what happened."""
     webhooks.changes_deliver()
+
+
+def deliver_work(_now: Expression) -> Work:
+    """Active subscriptions."""
+    return [Subscription.objects.filter(is_active=True)]
 
 
 @shared_task(name="mptcp.expire")
@@ -52,6 +66,11 @@ def expire() -> None:
     """End expired block rules, and reconcile the others with what sensors know."""
     verdicts.verdicts_expire()
     network_blocks.network_blocks_extend()
+
+
+def expire_work(_now: Expression) -> Work:
+    """Block rules that have not ended."""
+    return [Verdict.objects.filter(ended_at=None)]
 
 
 @shared_task(name="mptcp.retention")

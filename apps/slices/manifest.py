@@ -52,9 +52,19 @@ MANIFEST = AppManifest(
     queries=QUERIES,
     actions=ACTIONS,
     schedule=[
-        Periodic("slices.assure", 5, "engine", "measure slices, and re-plan those that miss an objective"),
         Periodic(
-            "slices.advance", 2, "engine", "confirm or roll back slices, and open and close their windows"
+            "slices.assure",
+            5,
+            "engine",
+            "measure slices, and re-plan those that miss an objective",
+            when="apps.slices.tasks:assure_work",
+        ),
+        Periodic(
+            "slices.advance",
+            2,
+            "engine",
+            "confirm or roll back slices, and open and close their windows",
+            when="apps.slices.tasks:advance_work",
         ),
     ],
     bounded_tables={

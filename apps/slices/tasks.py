@@ -1,9 +1,12 @@
 """Celery tasks of ``slices``. Each is safe to run twice."""
 
 from celery import shared_task
+from django.db.models import Expression, FloatField, Func
 
+from apps.slices.models import Slice
 from apps.slices.services.assurance import slices_assure
 from apps.slices.services.lifecycle import slices_advance
+from nfvportal.workers.work import Work
 
 
 @shared_task(name="slices.advance")
@@ -12,7 +15,18 @@ def advance() -> None:
     slices_advance()
 
 
+def advance_work(now: Expression) -> Work:
+    """Slices whose next step is due."""
+    now_s = Func(now, template="date_part('epoch', %(expressions)s)", output_field=FloatField())
+    return [Slice.objects.filter(due_s__lte=now_s)]
+
+
 @shared_task(name="slices.assure")
 def assure() -> None:
     """Compare every slice with its objectives."""
     slices_assure()
+
+
+def assure_work(_now: Expression) -> Work:
+    """All slices."""
+    return [Slice.objects.all()]

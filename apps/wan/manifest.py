@@ -331,16 +331,39 @@ MANIFEST = AppManifest(
             10,
             "control",
             "reconcile subnet maps, alarms and failover tests with gateway reports",
+            when="apps.wan.tasks:reconcile_work",
         ),
         Periodic(
             "wan.reconcile_routes", 60, "control", "check BGP prefixes against the networks of all sites"
         ),
-        Periodic("wan.delete_released", 10, "control", "delete reservations that the gateways have removed"),
         Periodic(
-            "wan.check_unreachable", 5, "notices", "update the alarms of site pairs without a working link"
+            "wan.delete_released",
+            10,
+            "control",
+            "delete reservations that the gateways have removed",
+            when="apps.wan.tasks:delete_released_work",
         ),
-        Periodic("wan.renew_leases", 5, "control", "keep fast samples coming for open pages"),
-        Periodic("wan.measure_costs", 2, "engine", "work out what recent failovers cost"),
+        Periodic(
+            "wan.check_unreachable",
+            5,
+            "notices",
+            "update the alarms of site pairs without a working link",
+            when="apps.wan.tasks:check_unreachable_work",
+        ),
+        Periodic(
+            "wan.renew_leases",
+            5,
+            "control",
+            "keep fast samples coming for open pages",
+            when="apps.wan.tasks:renew_leases_work",
+        ),
+        Periodic(
+            "wan.measure_costs",
+            2,
+            "engine",
+            "work out what recent failovers cost",
+            when="apps.wan.tasks:measure_costs_work",
+        ),
         Periodic("wan.prune_hosts", 3600, "telemetry", "delete records of hosts after HOST_HISTORY_DAYS"),
         Periodic("wan.rollup", 60, "telemetry", "aggregate link samples by minute and hour"),
         Periodic(

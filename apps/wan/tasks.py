@@ -5,10 +5,11 @@ from datetime import timedelta
 from typing import Any
 
 from celery import shared_task
-from django.db.models import Prefetch
+from django.db.models import Expression, Prefetch, Q
 from django.utils import timezone
 
-from apps.wan.models import LinkState, SitePair, WanLink
+from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.models import FailoverEvent, LinkState, PeerLoss, Reservation, SitePair, Standby, WanLink
 from apps.wan.selectors import wan_link_list
 from apps.wan.services import (
     classes,
@@ -25,7 +26,7 @@ from apps.wan.services import (
     telemetry,
     tools,
 )
-from apps.wan.services.announcements import announce_fault
+from apps.wan.services.announcements import announce_fault, watched_pairs
 from apps.wan.services.minutes import hours_drop, hours_roll_up, minutes_pack, minutes_roll_up
 from apps.wan.services.samples import (
     partitions_drop,
@@ -34,6 +35,7 @@ from apps.wan.services.samples import (
 from nfvportal.events.bulk_reactions import is_storm
 from nfvportal.events.models import Event
 from nfvportal.jobs.turns import next_turn
+from nfvportal.workers.work import Work
 
 PAIRS_PER_RUN = 200
 
@@ -80,6 +82,11 @@ def delete_released() -> None:
     reservations.released_delete()
 
 
+def delete_released_work(_now: Expression) -> Work:
+    """Released reservations."""
+    return [Reservation.objects.exclude(released_at=None)]
+
+
 @shared_task(name="wan.reconcile")
 def reconcile() -> None:
     """Make up for whatever was missed, and do what is due."""
@@ -101,10 +108,24 @@ def reconcile() -> None:
     drills.drills_advance()
 
 
+def reconcile_work(_now: Expression) -> Work:
+    """All site pairs and standbys, and losses that are not settled."""
+    return [
+        SitePair.objects.all(),
+        Standby.objects.all(),
+        PeerLoss.objects.filter(Q(ended_at=None) | Q(is_estimate=True)),
+    ]
+
+
 @shared_task(name="wan.check_unreachable")
 def check_unreachable() -> None:
     """Update the alarms of site pairs without a working link."""
     reactions.unreachable_pairs_compare()
+
+
+def check_unreachable_work(_now: Expression) -> Work:
+    """Links that do not work."""
+    return [LinkState.objects.exclude(state__in=WORKING)]
 
 
 @shared_task(name="wan.renew_leases")
@@ -113,11 +134,21 @@ def renew_leases() -> None:
     leases.leases_renew()
 
 
+def renew_leases_work(_now: Expression) -> Work:
+    """Site pairs on open pages."""
+    return [lambda: bool(watched_pairs())]
+
+
 @shared_task(name="wan.measure_costs")
 def measure_costs() -> None:
     """Write what recent failovers cost."""
     if not is_storm():
         failover_costs.costs_measure()
+
+
+def measure_costs_work(now: Expression) -> Work:
+    """Failovers whose measurement is due."""
+    return [FailoverEvent.objects.filter(cost_due_at__lte=now)]
 
 
 @shared_task(name="wan.measure_cost")

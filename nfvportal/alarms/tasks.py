@@ -1,10 +1,14 @@
 """Celery tasks of alarms."""
 
 from celery import shared_task
+from django.db.models import Exists, Expression, OuterRef, Q
 
-from nfvportal.alarms.incidents import incidents_sweep
+from nfvportal.alarms.incidents import QUIET, incidents_sweep
+from nfvportal.alarms.kinds import KINDS
+from nfvportal.alarms.models import Alarm, Incident
 from nfvportal.alarms.services import alarms_retain, alarms_sweep
 from nfvportal.bulk_sql import try_lock
+from nfvportal.workers.work import Work
 
 SWEEP_LOCK = 0x6E667661  # "nfva": slow sweeps must not pile up
 
@@ -18,6 +22,18 @@ def sweep() -> int:
         count = alarms_sweep()
         incidents_sweep()
         return count
+
+
+def sweep_work(now: Expression) -> Work:
+    """Alarms that are due or lack an open incident, and incidents that have become quiet."""
+    alarms = Alarm.objects.filter(kind__in=KINDS)
+    opened = alarms.filter(closed_at=None, opened_at__isnull=False)
+    recent = alarms.filter(Q(closed_at=None) | Q(closed_at__gt=now - QUIET), incident=OuterRef("pk"))
+    return [
+        Alarm.objects.filter(due_at__lte=now),
+        opened.filter(Q(incident=None) | Q(incident__closed_at__isnull=False)),
+        Incident.objects.filter(~Exists(recent), closed_at=None),
+    ]
 
 
 @shared_task(name="alarms.retention")

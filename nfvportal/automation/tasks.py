@@ -1,11 +1,14 @@
 """Celery tasks of automation rules."""
 
 from celery import shared_task
+from django.db.models import Expression
 
+from nfvportal.automation.models import Match
 from nfvportal.automation.placeholder_alarms import placeholder_alarms_update
 from nfvportal.automation.runner import event_process
 from nfvportal.automation.undoing import undos_run
 from nfvportal.events.models import Event
+from nfvportal.workers.work import Work
 
 
 @shared_task(name="automation.process_event")
@@ -19,6 +22,11 @@ def process_event(event_id: int) -> None:
 def undo() -> None:
     """Run the undos that are due."""
     undos_run()
+
+
+def undo_work(now: Expression) -> Work:
+    """Undos that are due."""
+    return [Match.objects.filter(undo_at__lte=now)]
 
 
 @shared_task(name="automation.check_rules")

@@ -3,10 +3,13 @@
 from typing import Any
 
 from celery import Task, shared_task, signals, states
+from django.db.models import Expression
 
-from nfvportal.events.bulk_reactions import bulk_reactions_run
-from nfvportal.events.services import events_sweep, reaction_finish
+from nfvportal.events.bulk_reactions import bulk_reactions_run, waiting_events
+from nfvportal.events.models import Event
+from nfvportal.events.services import DISPATCH_TIMEOUT, REACTION_TIMEOUT, events_sweep, reaction_finish
 from nfvportal.plugins.registry import registry
+from nfvportal.workers.work import Work
 
 REACTIONS = frozenset(task for tasks in registry().reactions.values() for task in tasks).union(
     registry().subscriptions
@@ -19,10 +22,23 @@ def sweep() -> int:
     return events_sweep()
 
 
+def sweep_work(now: Expression) -> Work:
+    """Events whose dispatch or reactions are overdue."""
+    return [
+        Event.objects.filter(dispatched_at=None, created_at__lt=now - DISPATCH_TIMEOUT),
+        Event.objects.exclude(pending_tasks=[]).filter(dispatched_at__lt=now - REACTION_TIMEOUT),
+    ]
+
+
 @shared_task(name="events.react")
 def react() -> int:
     """Run the bulk reactions."""
     return bulk_reactions_run()
+
+
+def react_work(_now: Expression) -> Work:
+    """Events that wait for a bulk reaction."""
+    return [waiting_events()]
 
 
 def _finish_reaction(task: Task, kwargs: dict[str, Any], state: str, **_: object) -> None:

@@ -3,17 +3,19 @@
 from collections.abc import Sequence
 
 from celery import shared_task
+from django.db.models import Expression
 
 from nfvportal.events.bulk_reactions import is_storm
 from nfvportal.inventory.desired_states import devices_reconcile, marked_reconcile
 from nfvportal.inventory.device_alarms import device_alarms_sweep
-from nfvportal.inventory.models import Device
+from nfvportal.inventory.models import Device, DeviceMark, QueuedSummary
 from nfvportal.inventory.portal_alarms import portal_alarms_check
 from nfvportal.inventory.samples import Batch, samples_ingest
 from nfvportal.inventory.sessions import devices_sweep
 from nfvportal.inventory.summaries import summaries_store
 from nfvportal.inventory.takeovers import standby_alarms_sweep
 from nfvportal.jobs.turns import next_turn
+from nfvportal.workers.work import Work
 
 # Less than the period of the sweep, which continues with the rest.
 RECONCILE_BUDGET_S = 1.5
@@ -40,6 +42,11 @@ def reconcile(device_ids: list[int] | None = None) -> int:
     return marked_reconcile(device_ids, budget_s=RECONCILE_BUDGET_S)
 
 
+def reconcile_work(_now: Expression) -> Work:
+    """Marked devices."""
+    return [DeviceMark.objects.all()]
+
+
 @shared_task(name="inventory.reconcile_all")
 def reconcile_all() -> int:
     """Compute the desired states of every device; of a large inventory, the next share."""
@@ -59,6 +66,11 @@ def ingest(batches: Sequence[Batch]) -> None:
 def store_summaries() -> int:
     """Move the agents' summaries into history."""
     return summaries_store()
+
+
+def store_summaries_work(_now: Expression) -> Work:
+    """Queued summaries."""
+    return [QueuedSummary.objects.all()]
 
 
 @shared_task(name="inventory.check_portal")

@@ -4,8 +4,10 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import Final, TypeVar
 
+from django.db.models import QuerySet
 from prometheus_client import Counter
 
+from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report
 
 logger = logging.getLogger(__name__)
@@ -44,3 +46,8 @@ def for_each(rows: Iterable[Row], do: Callable[[Row], Result], *, task: str) -> 
     else:
         alarm_clear(kind="jobs.rows_failed", key=key)
     return results
+
+
+def failure_alarms(task: str) -> QuerySet[Alarm]:
+    """Return the alarm that the task's next run without a failure would clear."""
+    return Alarm.objects.filter(kind="jobs.rows_failed", key=f"task:{task}", lasts=True)

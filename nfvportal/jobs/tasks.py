@@ -1,10 +1,13 @@
 """Celery tasks of jobs."""
 
 from celery import shared_task
+from django.db.models import Expression
 
+from nfvportal.jobs.models import Job, JobState
 from nfvportal.jobs.retention import tables_retain
 from nfvportal.jobs.runner import run_job
 from nfvportal.jobs.services import jobs_sweep
+from nfvportal.workers.work import Work
 
 
 @shared_task(name="jobs.run")
@@ -17,6 +20,11 @@ def run(job_id: str) -> None:
 def sweep() -> int:
     """Enqueue again what a dead worker or broker left behind."""
     return jobs_sweep()
+
+
+def sweep_work(_now: Expression) -> Work:
+    """Unfinished jobs."""
+    return [Job.objects.filter(state__in=[JobState.QUEUED, JobState.RUNNING])]
 
 
 @shared_task(name="jobs.retention")

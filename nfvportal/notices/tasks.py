@@ -3,11 +3,15 @@
 import threading
 
 from celery import shared_task
+from django.db.models import Exists, Expression, Q
 
+from nfvportal.alarms.models import Alarm, Incident
 from nfvportal.bulk_sql import try_lock
-from nfvportal.notices.decisions import notices_write
+from nfvportal.notices.decisions import LOOKED_BACK, notices_write
+from nfvportal.notices.models import Notice, Recipient
 from nfvportal.notices.services import notice_send, notices_dispatch
 from nfvportal.workers.queues import SENDING_THREADS
+from nfvportal.workers.work import Work
 
 _sending = threading.BoundedSemaphore(SENDING_THREADS)
 
@@ -22,6 +26,17 @@ def sweep() -> int:
             return 0
         notices_write()
         return notices_dispatch()
+
+
+def sweep_work(now: Expression) -> Work:
+    """Notifications that are due, and active recipients while an incident is recent or may be opening."""
+    incidents = Incident.objects.filter(Q(closed_at=None) | Q(closed_at__gt=now - LOOKED_BACK))
+    opened = Alarm.objects.filter(closed_at=None, opened_at__isnull=False)
+    due = Alarm.objects.filter(due_at__lte=now)
+    return [
+        Notice.objects.filter(retry_at__lte=now),
+        Recipient.objects.filter(Exists(opened) | Exists(due) | Exists(incidents), is_active=True),
+    ]
 
 
 @shared_task(name="notices.send")

@@ -276,12 +276,19 @@ class Topic:
 
 @dataclass(frozen=True, slots=True)
 class Periodic:
-    """A Celery task that runs every ``every_s`` seconds. A run that has waited longer than one period is dropped."""
+    """A Celery task that runs every ``every_s`` seconds. A run that has waited longer than one period is dropped.
+
+    Args:
+        when: the dotted name of a condition, which lets the scheduler skip runs without work. It is called once, with
+            a database expression for the time of a run, and returns querysets and functions without arguments. The
+            task is sent if a queryset has a row or a function returns true.
+    """
 
     task: str
     every_s: float
     queue: str
     why: str
+    when: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,11 +1,18 @@
 """Celery tasks of the lab: safe to run twice."""
 
 from celery import shared_task
+from django.db.models import Expression
 
-from nfvportal.testbed.demo import demo_reconcile
+from nfvportal.testbed.demo import demo_reconcile, is_demo
+from nfvportal.workers.work import Work
 
 
 @shared_task(name="lab.demo")
 def demo() -> None:
     """Adapt the demo's traffic, and continue its set-up."""
     demo_reconcile()
+
+
+def demo_work(_now: Expression) -> Work:
+    """Only the demo has work."""
+    return [is_demo]

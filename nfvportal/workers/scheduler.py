@@ -5,17 +5,22 @@ import logging
 import secrets
 import socket
 import time
+from math import inf
 from typing import Any, Final
 
 import redis
 from celery.beat import Scheduler
 
 from nfvportal.health.heartbeats import server_heartbeat_delete, server_heartbeat_write, valkey
+from nfvportal.plugins.registry import registry
+from nfvportal.workers.idle_tasks import IdleTasks
 
 logger = logging.getLogger(__name__)
 LEASE_KEY: Final = "nfvportal:scheduler"
 LEASE_S: Final = 5.0
 RENEW_EVERY_S: Final = 1.0
+# Bounds the delay of work that a condition overlooks.
+LONGEST_SKIP_S: Final = 300.0
 
 _ACQUIRE: Final = """
 local holder = redis.call('GET', KEYS[1])
@@ -31,7 +36,10 @@ class LeasedScheduler(Scheduler):  # type: ignore[misc]  # Celery has no types
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self._holder = f"{socket.gethostname()} {secrets.token_hex(8)}"
-        self._renew_at_s = 0.0
+        self._started_s = time.monotonic()
+        self._elapsed_s = 0.0
+        self._sent_at_s: dict[str, float] = {}
+        self._idle_tasks = IdleTasks(registry().schedule)
         self._held_until_s = 0.0
         super().__init__(*args, **kwargs)
 
@@ -40,15 +48,29 @@ class LeasedScheduler(Scheduler):  # type: ignore[misc]  # Celery has no types
         """Whether this scheduler holds the lease. It ends here no later than in Valkey."""
         return time.monotonic() < self._held_until_s
 
-    def tick(self, *args: Any, **kwargs: Any) -> Any:
-        """Acquire or renew the lease when that is due, then run one step of the schedule."""
-        if time.monotonic() >= self._renew_at_s:
-            self._renew()
-        return super().tick(*args, **kwargs)
+    def tick(self, *args: Any, **kwargs: Any) -> float:
+        """Acquire or renew the lease, send the due tasks that may have work, and return the seconds to sleep.
 
-    def schedules_equal(self, old_schedules: Any, new_schedules: Any) -> bool:
-        """Return true: the schedule is fixed at the start. Celery would compare all entries before each task."""
-        return True
+        All periods count from one moment, so tasks become due together and share a query. Celery's own loop takes
+        one task at a time, and busy-waits before each.
+        """
+        before_s = self._elapsed_s
+        self._elapsed_s = now_s = time.monotonic() - self._started_s
+        self._renew()
+        periods_s = {name: entry.schedule.seconds for name, entry in self.schedule.items()}
+        due = [name for name, every_s in periods_s.items() if now_s // every_s > before_s // every_s]
+        if self.is_active:
+            self._send(due, now_s)
+        next_s = min(((now_s // every_s + 1) * every_s for every_s in periods_s.values()), default=inf)
+        wake_at_s = self._started_s + min(next_s, now_s + RENEW_EVERY_S)
+        return max(0.0, wake_at_s - time.monotonic())
+
+    def _send(self, due: list[str], now_s: float) -> None:
+        idle = self._idle_tasks.among(due)
+        for name in due:
+            if name not in idle or now_s - self._sent_at_s.get(name, 0.0) >= LONGEST_SKIP_S:
+                self._sent_at_s[name] = now_s
+                self.apply_entry(self.schedule[name], producer=self.producer)
 
     def apply_entry(self, entry: Any, producer: Any = None) -> None:
         """Send a task that is due, unless another scheduler is active."""
@@ -57,16 +79,16 @@ class LeasedScheduler(Scheduler):  # type: ignore[misc]  # Celery has no types
 
     def close(self) -> None:
         """Release the lease, so that a standby takes over at once."""
-        if self._renew_at_s:
+        if self._elapsed_s:
             self._held_until_s = 0.0
             with contextlib.suppress(redis.RedisError):  # the lease then expires
                 valkey().eval(_RELEASE, 1, LEASE_KEY, self._holder)
                 server_heartbeat_delete()
+        self._idle_tasks.close()
         super().close()
 
     def _renew(self) -> None:
         was_active, now_s = self.is_active, time.monotonic()
-        self._renew_at_s = now_s + RENEW_EVERY_S
         try:
             is_held = valkey().eval(_ACQUIRE, 1, LEASE_KEY, self._holder, str(int(LEASE_S * 1000)))
             self._held_until_s = now_s + LEASE_S if is_held else 0.0
