@@ -153,12 +153,12 @@ class Portal:
             servers.append(start(valkey_spec(valkey_find(self._given_env), self.paths, env)))
         gate_reader, gate_writer = os.pipe()
         try:
-            # One process loads the portal while the servers start, for all; web serves once the gate opens.
+            # One process loads the portal while the servers start, for all; web and beat wait for the gate.
             demo = ["--demo"] if self.options.demo else []
             command = [sys.executable, "-m", "nfvportal.supervise.prepare", "--progress", *demo]
             fds = tuple(listening.fileno() for listening in self._sockets)
             web = web_spec(env, IMPORT_ROOT, fds, gate_reader, self.paths.web_socket)
-            specs = [web, *worker_specs(env, IMPORT_ROOT)]
+            specs = [web, *worker_specs(env, IMPORT_ROOT), beat_spec(env, IMPORT_ROOT, gate_reader)]
             prepare, early = self.supervisor.begin_copies("prepare", command, env, IMPORT_ROOT, specs)
             if postgres is not None:
                 servers.append(self._start_postgres(postgres))
@@ -167,7 +167,7 @@ class Portal:
             self._note_prepared(self.supervisor.finish_task("prepare", prepare))
         finally:
             os.close(gate_writer)
-        late = [start(beat_spec(env, IMPORT_ROOT))]
+        late = []
         if self.options.lab:
             late.append(start(lab_spec(env, IMPORT_ROOT, self.paths, self.options.topology)))
         self.supervisor.wait_ready([*early, *late])

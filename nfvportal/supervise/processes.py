@@ -105,13 +105,15 @@ def worker_specs(env: Mapping[str, str], cwd: Path) -> list[ProcessSpec]:
     ]  # fmt: skip
 
 
-def beat_spec(env: Mapping[str, str], cwd: Path) -> ProcessSpec:
-    """Return Celery beat."""
+def beat_spec(env: Mapping[str, str], cwd: Path, gate_fd: int | None = None) -> ProcessSpec:
+    """Return Celery beat; with a gate, it starts when that pipe closes."""
+    gate = () if gate_fd is None else ("--gate-fd", str(gate_fd))
     return ProcessSpec(
         name="beat",
-        argv=(sys.executable, "-m", "nfvportal.beat"),
+        argv=(sys.executable, "-m", "nfvportal.beat", *gate),
         env=env,
         is_ready=_says("beat: Starting"),
+        pass_fds=() if gate_fd is None else (gate_fd,),
         stop_within_s=3,
         cwd=cwd,
     )
