@@ -48,7 +48,12 @@ def _run_django(name: str) -> None:
         if name == "up":  # needs only the settings; the processes that it starts load the rest
             resolve_name("nfvportal.supervise.management.commands.up:Command")().run_from_argv(sys.argv)
             return
-        django.setup()
+        gc.disable()  # what is imported stays: there is nothing to collect, now or at the exit
+        try:
+            django.setup()
+        finally:
+            gc.freeze()
+            gc.enable()
     except ImproperlyConfigured as error:
         sys.exit(str(error))
     disabled = {app.django_app: app.name for app in registry().dormant}

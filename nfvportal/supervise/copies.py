@@ -21,8 +21,8 @@ from setproctitle import setproctitle
 from nfvportal.supervise.tether import tether
 
 LOADED = (
-    "nfvportal.asgi", "nfvportal.urls", "uvicorn.main", "celery.bin.worker", "celery.worker.worker",
-    "celery.concurrency.prefork", "kombu.transport.redis",
+    "nfvportal.asgi", "nfvportal.urls", "uvicorn.main", "celery.bin.celery", "celery.worker.worker",
+    "celery.concurrency.prefork", "celery.apps.worker", "celery.worker.consumer", "kombu.transport.redis",
 )  # fmt: skip
 
 

@@ -7,6 +7,7 @@ object on its standard output what it did: ``{"password": "..." | null, "steps":
 """
 
 import argparse
+import gc
 import json
 import os
 import secrets
@@ -112,9 +113,12 @@ def main() -> None:
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
     import django
 
+    gc.disable()  # what is imported stays: there is nothing to collect
     django.setup()
     if options.copies:
         portal_load()
+    gc.enable()
+    if options.copies:
         copies_make(options.copies, report_fd)
     from django.conf import settings
 
