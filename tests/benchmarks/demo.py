@@ -12,7 +12,8 @@ from typing import Any, Final
 import psycopg2
 
 from nfvportal.bench.rows import BenchOptions, Row
-from tests.bed.portal import WholePortal
+from tests.bed.portal import WholePortal, whole_portal
+from tests.support.costs import tree_cpu_s
 from tests.support.live_demo import LIVE, alarms_opened, live_apps, median_latencies_us
 
 URL_GOAL_S: Final = 60.0
@@ -126,4 +127,19 @@ def first(options: BenchOptions) -> list[Row]:
         return [*rows, _alarm_row(demo, "first start")]
 
 
-PARTS: Mapping[str, Callable[[BenchOptions], Sequence[Row]]] = {"later": later, "first": first}
+def empty(options: BenchOptions) -> list[Row]:
+    """Measure an idle portal without the lab and without devices."""
+    seconds = IDLE_QUICK_S if options.quick else IDLE_S
+    with whole_portal("--no-lab", "--no-demo") as portal:
+        time.sleep(SETTLE_S)
+        before_s = tree_cpu_s(portal.process.pid)
+        time.sleep(seconds)
+        cores = (tree_cpu_s(portal.process.pid) - before_s) / seconds
+    return [Row("idle without the lab: CPU", cores, "cores", detail={"seconds": seconds})]
+
+
+PARTS: Mapping[str, Callable[[BenchOptions], Sequence[Row]]] = {
+    "later": later,
+    "first": first,
+    "empty": empty,
+}
