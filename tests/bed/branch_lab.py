@@ -68,7 +68,7 @@ class BranchLab:
 
         self.last_unsettled: list[str] = []
         try:
-            wait_until(settled, "the portal settles", every_s=0.2)
+            self.operator.wait(settled, "the portal settles")
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.last_unsettled}") from None
 
@@ -80,7 +80,7 @@ class BranchLab:
     def wait_traffic(self) -> None:
         """Wait until at least a megabyte more has arrived at headquarters."""
         before = self.bytes_received()
-        wait_until(lambda: self.bytes_received() > before + 1_000_000, "traffic flows")
+        wait_until(lambda: self.bytes_received() > before + 1_000_000, "traffic flows", every_s=0.3)
 
     def busy_link(self) -> str:
         """Return a link that carries a virtual subnet."""
@@ -103,7 +103,7 @@ class BranchLab:
 
     def wait_job(self, job_id: str, *states: str) -> dict[str, Any]:
         """Wait until the job is in one of these states."""
-        wait_until(lambda: self.job(job_id).get("state") in states, f"job {job_id} is {states}", every_s=0.1)
+        self.operator.wait(lambda: self.job(job_id).get("state") in states, f"job {job_id} is {states}")
         return self.job(job_id)
 
     def clear_faults(self) -> None:

@@ -35,7 +35,7 @@ class Operator:
 
     def wait(self, condition, what: str):
         """Wait for something that the portal shows. Each question takes CPU time from the work."""
-        return wait_until(condition, what, every_s=0.25, within_s=self.WITHIN_S)
+        return wait_until(condition, what, every_s=0.25, within_s=self.WITHIN_S, is_costly=True)
 
     def wait_all(self, ask, expected: str, what: str) -> None:
         """Wait until ``ask`` returns a mapping with only this value; a failure shows the mapping."""

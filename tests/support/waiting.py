@@ -14,16 +14,23 @@ PATIENCE_S: Final = 120.0
 WAIT_S: Final = 2 * PATIENCE_S
 EVERY_S: Final = 0.02
 PAUSE_MAX_S: Final = 0.3
+COSTLY_PAUSE_MAX_S: Final = 4.0
 
 
 def wait_until(
-    condition: Callable[[], T], what: str, *, every_s: float = EVERY_S, within_s: float = WAIT_S
+    condition: Callable[[], T],
+    what: str,
+    *,
+    every_s: float = EVERY_S,
+    within_s: float = WAIT_S,
+    is_costly: bool = False,
 ) -> T:
     """Return the condition's first true value.
 
     Args:
         every_s: the pause between checks. One below the default is kept exactly.
         within_s: for work that is known to take long. Less than the usual would test the machine.
+        is_costly: each check makes a portal work, so a long wait spends at most a tenth of its time on checks.
 
     Raises:
         AssertionError: it did not become true within ``within_s`` seconds; names ``what`` and its last value.
@@ -42,6 +49,8 @@ def wait_until(
         slowed_s = min(
             PAUSE_MAX_S, (now_s - started_s) / 20, (now_s - started_s) / 100 + 3 * (now_s - checked_s)
         )
+        if is_costly:
+            slowed_s = min(COSTLY_PAUSE_MAX_S, (now_s - started_s) / 6, 9 * (now_s - checked_s))
         time.sleep(every_s if every_s < EVERY_S else max(every_s, slowed_s))
 
 

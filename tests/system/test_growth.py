@@ -71,10 +71,8 @@ def check_a_standby_takes_over_with_all_links(bed, operator: Operator, site: str
         for working, broken in (("b2-fiber", "isp-b"), ("b2-dsl", "isp-a")):
             with dropped(broken, "bridge", "forward", 'iifname "b2*"', 'oifname "b2*"'):
                 wait_answered("b2-host", SERVER)
-                wait_until(
-                    lambda link=working: operator.states()[link] in WORKING,
-                    "the portal hears of it",
-                    every_s=0.2,
+                operator.wait(
+                    lambda link=working: operator.states()[link] in WORKING, "the portal hears of it"
                 )
     assert operator.wait_standing_by(site) == second
     wait_until(lambda: "wg" not in on(first, "ip -br link"), "who stands by has no tunnels")

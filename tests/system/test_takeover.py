@@ -125,12 +125,11 @@ def check_later_networks_are_inspected_and_keep_their_zones(operator):
 
 
 def check_a_standby_without_its_chain_blocks_only_the_inspected_networks(bed, operator):
-    wait_until(
+    operator.wait(
         lambda: re.search(
             "would block the traffic of lan0, lan1,.*agent install-packages", text_of(operator, PAGE)
         ),
         "a warning",
-        every_s=0.5,
     )
     with nothing_denied_passes():
         with unplugged("b2-host", "eth0"):
@@ -145,7 +144,7 @@ def check_a_standby_without_its_chain_blocks_only_the_inspected_networks(bed, op
 
 
 def check_a_session_survives_the_loss_of_all_uplinks_and_of_the_agent(bed, operator):
-    wait_until(lambda: "synchronised" in text_of(operator, PAGE), "conntrackd works", every_s=0.5)
+    operator.wait(lambda: "synchronised" in text_of(operator, PAGE), "conntrackd works")
     with nothing_denied_passes(), session(GUEST, SHOP.internet, WEB) as ends:
         exchange(*ends)
         with dropped("isp3", "bridge", "input", "iifname second ether type ip"):
@@ -161,18 +160,12 @@ def check_a_session_survives_the_loss_of_all_uplinks_and_of_the_agent(bed, opera
 
 
 def check_a_change_is_deployed_while_the_first_gateway_is_offline(operator):
-    wait_until(
-        lambda: re.search(rf"{SECOND}\s+active", text_of(operator, PAGE)), "the portal knows", every_s=0.5
-    )
+    operator.wait(lambda: re.search(rf"{SECOND}\s+active", text_of(operator, PAGE)), "the portal knows")
     operator.run_job("chains/chains/site/remove")
     operator.deploy("changed", FIRST, firewall(DENIED + 1))
     assert seen_as(GUEST, SHOP.internet, WEB, DENIED, wait_s=10)
     assert not seen_as(GUEST, SHOP.internet, WEB, DENIED + 1)
-    wait_until(
-        lambda: operator.get("chains/chains/changed/latency/")["newest"],
-        "counters",
-        every_s=0.5,
-    )
+    operator.wait(lambda: operator.get("chains/chains/changed/latency/")["newest"], "counters")
     assert not operator.rows("audit?action=inventory.event_rejected")
 
 
@@ -189,10 +182,10 @@ def check_revoking_one_gateway_changes_the_sites_key_and_revoking_both_ends_its_
 
     before = keys()
     revoke(FIRST)
-    wait_until(lambda: len(keys() ^ before) == 2 and is_connected(), "a new key works", every_s=0.5)
+    operator.wait(lambda: len(keys() ^ before) == 2 and is_connected(), "a new key works")
     revoke(SECOND)
     # The hub shows as applied until the portal has computed its new state.
-    wait_until(lambda: not is_connected(), "the tunnels end", every_s=0.5)
+    operator.wait(lambda: not is_connected(), "the tunnels end")
     operator.wait_applied("hq-gw")
     assert not is_connected()
 

@@ -33,7 +33,7 @@ TILL, SERVER = SHOP.staff, SHOP.headquarters_host
 def tool(operator, name, **arguments):
     started = operator.call("wan/tool-runs", gateway="b1-gw", tool=name, arguments=arguments)
     path = f"/api/v1/wan/tool-runs/{started['id']}/"
-    wait_until(lambda: operator.get(path)["state"] != "running", f"{name} ends", every_s=0.5)
+    operator.wait(lambda: operator.get(path)["state"] != "running", f"{name} ends")
     return operator.get(path)
 
 
@@ -113,7 +113,7 @@ def overload_a_chain(operator):
             TILL.socket(socket.SOCK_DGRAM) as flood,
             repeating(lambda: [flood.sendto(b"x", (WEB, 9)) for _ in range(40)], 0.02),
         ):
-            wait_until(is_found, "the overload is recorded", every_s=1)
+            operator.wait(is_found, "the overload is recorded")
         operator.run_job("chains/chains/slow/remove")
 
 
@@ -132,11 +132,11 @@ def deny(bed):
         rules=["allow any to any tcp:8601", f"deny any to sites tcp:{DENIED}"],
     )
     operator.call("wan/lan-settings", gateway="b1-gw", zone_policy="shops")
-    wait_until(is_logged, "the rule works", every_s=1)
+    operator.wait(is_logged, "the rule works")
     wait_until(lambda: seen_as(TILL, SERVER, HOSTS["hq"]), "other connections pass")
     # If the portal stopped before that, the gateway would roll the change back.
     trials = bed.agent_folder("b1-gw") / "state" / "rollback.json"
-    wait_until(lambda: trials.read_text().strip() == "{}", "the change is confirmed", every_s=0.3)
+    operator.wait(lambda: trials.read_text().strip() == "{}", "the change is confirmed")
 
 
 def run_tools(operator, folder):
@@ -169,7 +169,7 @@ def past(whole_bed, sites, tmp_path_factory):
             cut_s = time.time()
             time.sleep(45)
         restarted_s = time.time()
-        wait_until(lambda: is_back(whole_bed, restarted_s), "the portal is back", every_s=1)
+        sites.wait(lambda: is_back(whole_bed, restarted_s), "the portal is back")
         tools = run_tools(sites, tmp_path_factory.mktemp("capture"))
         time.sleep(max(0, cut_s + OUTAGE_S - time.time()))
         outage_s = time.time() - cut_s
@@ -207,7 +207,7 @@ def test_an_outage_counts_in_full_although_the_portal_was_stopped(sites, past):
             each for each in site["failures"] if each["ended_s"] > past.cut_s and each["cause"] == "providers"
         ]
 
-    (outage, *_) = wait_until(outages, "both gateways have reported", every_s=1)
+    (outage, *_) = sites.wait(outages, "both gateways have reported")
     print(outage, past.outage_s)
     assert outage["ended_s"] - outage["began_s"] == pytest.approx(past.outage_s, abs=10)
 
@@ -228,7 +228,7 @@ def test_three_pages_lead_from_a_name_to_each_cause(whole_bed, sites, past):
         return {each["kind"] for each in findings(sites, site, past.began_s)}
 
     for kind in expected["till"]:
-        wait_until(lambda kind=kind: kind in kinds("b1"), f"{kind} is found", every_s=2)
+        sites.wait(lambda kind=kind: kind in kinds("b1"), f"{kind} is found")
     with chromium() as browser:
         page = browser.new_page(base_url=whole_bed.portal.url)
         page.set_default_timeout(PATIENCE_S * 1000)
@@ -253,5 +253,5 @@ def test_hits_are_counted_and_static_hosts_are_found(sites, past):
     def hits():
         return [row["hit_count"] for row in sites.get("wan/lan-status/?gateway=b1-gw")["rule_hits"]]
 
-    wait_until(lambda: all(hits()[:2]), "both rules have hits", every_s=1)
+    sites.wait(lambda: all(hits()[:2]), "both rules have hits")
     assert [row["mac"] for row in sites.rows(f"wan/lan-hosts/?q={STATIC}")] == [MACS["till"]]

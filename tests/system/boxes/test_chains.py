@@ -127,10 +127,8 @@ def test_connections_outlive_random_edits_scaling_and_restarts(bed, operator: Op
             for address in (WEB, VIP):
                 held.open(address, 8505, 20)
         for name in changes.instances:
-            wait_until(
-                lambda name=name: len(changes.connections(name)) == 2,
-                "both instances have connections",
-                every_s=0.3,
+            operator.wait(
+                lambda name=name: len(changes.connections(name)) == 2, "both instances have connections"
             )
             assert sum(changes.connections(name)) >= 100
         (ended,) = held.open(WEB, 8506, 1)
@@ -170,10 +168,9 @@ def test_one_machine_filters_translates_and_inspects(operator: Operator, box, mo
     verdict, subjects = explain(operator, "shop", "10.1.0.10", WEB, OPEN)
     assert (verdict, subjects.get("chain"), subjects.get("nat")) == ("forwarded", mode, public)
     assert explain(operator, "shop", "10.1.0.10", WEB, CLOSED)[0] == "dropped"
-    wait_until(
+    operator.wait(
         lambda: [row for row in operator.rows("events/?type=chains.nf_alert") if mode in str(row)],
         "the IDS reports its signature",
-        every_s=0.3,
     )
     operator.run_job(f"chains/chains/{mode}/remove")
 

@@ -27,19 +27,19 @@ def test_a_chain_fails_over_without_passing_denied_traffic(bed, operator):
 
         with pair.killed(first):
             wait_answered(CLIENT, ALLOWED)
-            (event,) = wait_until(failovers, "the failover is reported", every_s=0.2)
+            (event,) = operator.wait(failovers, "the failover is reported")
         second = pair.server_of("moving")
         assert (event["lost_servers"], event["servers"]) == ([first], [second])
         assert event["lost_state"] == ["firewall (tracked connections)", "monitor (flow records)"]
         pair.wait_ready()
-        wait_until(lambda: not running_nfs(first), "the returning server runs no NFs", every_s=0.2)
+        operator.wait(lambda: not running_nfs(first), "the returning server runs no NFs")
         assert pair.server_of("moving") == second
 
         with pair.cut_off(second):
             wait_answered(CLIENT, ALLOWED)
-            wait_until(lambda: len(failovers()) == 2, "the second failover is reported", every_s=0.2)
+            operator.wait(lambda: len(failovers()) == 2, "the second failover is reported")
             assert running_nfs(second)
-        wait_until(lambda: not running_nfs(second), "the reconnected server drops its NFs", every_s=0.2)
+        operator.wait(lambda: not running_nfs(second), "the reconnected server drops its NFs")
         assert pair.server_of("moving") == first
         assert received_count(DENIED) == denied_count
 

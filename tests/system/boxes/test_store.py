@@ -51,9 +51,7 @@ def test_the_block_list_reaches_all_sites_while_the_portal_is_stopped(bed, opera
         deploy_cluster(operator, backend, members, tmp_path / backend)
     for backend in BACKENDS:
         with Store(tmp_path / backend) as store:
-            wait_until(
-                lambda: succeeds(store.items, "blocklist/"), f"{backend} serves its client", every_s=0.3
-            )
+            operator.wait(lambda: succeeds(store.items, "blocklist/"), f"{backend} serves its client")
     nfs = [{"name": one, "type": "block_list", "params": {"store": f"{one}/firewalls"}} for one in BACKENDS]
     for site in SITES:
         operator.wait_rows("chains/nf-types/", "block_list")

@@ -8,7 +8,6 @@ from tests.bed.faults import without_management
 from tests.bed.network import MACHINES, on
 from tests.support.examples import repetitions
 from tests.support.split_marker import PARAMS, Hosts, needs_suricata
-from tests.support.waiting import wait_until
 
 NAME, COUNT = "shop30", repetitions(4, long=50)
 
@@ -37,9 +36,9 @@ def test_split_markers_are_blocked_with_and_without_the_portal(bed, operator):
             hosts.check_blocking(COUNT)
 
     blocks = "SELECT count(*) FROM events_event WHERE type = 'chains.connection_blocked'"
-    wait_until(lambda: bed.portal.ask(blocks) == [(2 * COUNT,)], "the portal has every block", every_s=0.3)
+    operator.wait(lambda: bed.portal.ask(blocks) == [(2 * COUNT,)], "the portal has every block")
     alarms = "SELECT words FROM alarms_alarm WHERE kind = 'chains.signature_matched'"
-    ((message,),) = wait_until(lambda: bed.portal.ask(alarms), "the alarm opens", every_s=0.3)
+    ((message,),) = operator.wait(lambda: bed.portal.ask(alarms), "the alarm opens")
     assert all(part in message for part in ("9000001", "10.1.0.10:", "10.1.0.11:"))
     operator.wait_attached(NAME)
     operator.run_job("chains/chains/ips/remove")

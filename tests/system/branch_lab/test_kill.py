@@ -30,6 +30,7 @@ def wait_recorded(branch: BranchLab, link: str, cut_at_s: float) -> None:
         lambda: any(covers(row) for row in branch.failovers(link)),
         f"failover of {link} is recorded",
         every_s=0.2,
+        is_costly=True,
     )
     rows = sorted(branch.failovers(link), key=lambda row: row["detected_at_s"])
     for earlier, later in pairwise(rows):
@@ -132,4 +133,5 @@ def test_beat_and_engine_worker_come_back(branch: BranchLab) -> None:
         lambda: branch.operator.browser.request("GET", "/readyz")[0] == 200,
         "the portal says it is ready",
         every_s=0.2,
+        is_costly=True,
     )

@@ -128,11 +128,11 @@ def test_chain_from_drawing_to_removal_under_traffic(
     first = operator.run_job(f"chains/plans/{plan['id']}/apply/")
     assert (first["epoch"], first["lost"]) == (1, 0)
 
-    newest = wait_until(lambda: _measured(operator, 1), "latencies are measured")
+    newest = operator.wait(lambda: _measured(operator, 1), "latencies are measured")
     assert sum(newest["bins"]) > 0
     # Servers tell in their own second, which may come after the classifier's.
     everyone = {"drawn/monitor", "drawn/ids", "drawn/dpi", "drawn/marking"}
-    wait_until(lambda: _counting(operator) == everyone, "every function counts packets")
+    operator.wait(lambda: _counting(operator) == everyone, "every function counts packets")
     trace = operator.run_job("chains/chains/drawn/trace/")
     assert {hop["nf"] for hop in trace["hops"] if hop["nf"]} == {"monitor", "ids", "dpi", "marking"}
     assert {hop["fate"] for hop in trace["hops"]} == {"passed"}
@@ -142,10 +142,10 @@ def test_chain_from_drawing_to_removal_under_traffic(
     _kill_worker_while_applying(portal, operator)
     second = operator.finish(job)
     assert second["epoch"] == 2
-    wait_until(lambda: _measured(operator, 2), "the second epoch carries packets")
+    operator.wait(lambda: _measured(operator, 2), "the second epoch carries packets")
     rolled_back = operator.run_job("chains/chains/drawn/rollback/")
     assert (rolled_back["epoch"], rolled_back["plan"]) == (3, plan["id"])
-    wait_until(lambda: _measured(operator, 3), "the third epoch carries packets")
+    operator.wait(lambda: _measured(operator, 3), "the third epoch carries packets")
     operator.run_job("chains/chains/drawn/remove/")
 
     statuses = [row["status"] for row in operator.get("chains/deployments/?chain=drawn")["results"]]
@@ -175,14 +175,14 @@ def _silent(operator: Operator) -> list[str]:
 def test_a_stopped_function_is_named_until_it_goes_on(operator: Operator, lab: LabClient) -> None:
     operator.send("POST", "chains/chains/", {**BODY, "name": "stopped"}, status=201)
     epoch = operator.apply("stopped")["epoch"]
-    wait_until(lambda: _measured(operator, epoch, "stopped"), "packets take the chain")
+    operator.wait(lambda: _measured(operator, epoch, "stopped"), "packets take the chain")
     device = operator.get("chains/deployments/?chain=stopped")["results"][0]["servers"][0]
     workers = nf_pids(lab, device)
     lab.exec(device, ["kill", "-STOP", *workers])
     try:
-        words = wait_until(lambda: _silent(operator), "the alarm opens")
+        words = operator.wait(lambda: _silent(operator), "the alarm opens")
         assert f" on {device} is unresponsive" in words[0]
     finally:
         lab.exec(device, ["kill", "-CONT", *workers])
-    wait_until(lambda: not _silent(operator), "the alarm closes")
+    operator.wait(lambda: not _silent(operator), "the alarm closes")
     operator.run_job("chains/chains/stopped/remove/")

@@ -33,10 +33,9 @@ def wait_seen_as(host, server, address):
 
 
 def wait_alarm(operator, pattern, *, is_open=True):
-    wait_until(
+    operator.wait(
         lambda: any(re.search(pattern, text) for text in operator.alarms()) == is_open,
         f"an alarm with {pattern!r} is {'open' if is_open else 'closed'}",
-        every_s=0.5,
     )
 
 
@@ -47,7 +46,9 @@ def endpoint_of(operator, link):
 
 def test_each_tunnel_uses_its_own_provider_and_sites_keep_their_addresses(operator):
     links = ("b1-wan1", "b1-wan2", "b2-wan1")
-    wait_until(lambda: [endpoint_of(operator, link) for link in links] == [*PUBLIC.values()], "the endpoints")
+    operator.wait(
+        lambda: [endpoint_of(operator, link) for link in links] == [*PUBLIC.values()], "the endpoints"
+    )
     for site in ("b1", "b2"):
         wait_seen_as(f"{site}-host", HOSTS["hq"], HOSTS[site])
         wait_seen_as("hq-host", HOSTS[site], HOSTS["hq"])
@@ -67,7 +68,7 @@ def test_sites_break_out_and_management_survive_a_black_hole(operator):
     with black_hole("isp1"):
         wait_answered("b1-host", HOSTS["hq"])
         wait_seen_as("b1-host", WEB, PUBLIC["isp2"])
-        wait_until(lambda: operator.states()["b1-wan1"] == "down", "the link is down", every_s=0.5)
+        operator.wait(lambda: operator.states()["b1-wan1"] == "down", "the link is down")
         # This change can reach the gateway only over its second provider.
         operator.change_pair("b1", remote_prefixes=["0.0.0.0/0"])
         wait_seen_as("b1-host", WEB, HEADQUARTERS)
@@ -81,9 +82,7 @@ def test_tables_and_rules_return_after_a_flush(operator):
         return set(rules.splitlines()), set(nft("b1-gw", "list tables").splitlines())
 
     # Internet access through the headquarters uses the proxy, which stays until its last connection has ended.
-    wait_until(
-        lambda: not any("proxy" in table for table in installed()[1]), "the proxy is gone", every_s=0.3
-    )
+    operator.wait(lambda: not any("proxy" in table for table in installed()[1]), "the proxy is gone")
     wait_until(lambda: not any(rule.startswith("1:") for rule in installed()[0]), "its rule is gone")
     rules, _ = before = installed()
     nft("b1-gw", "flush ruleset")
@@ -91,7 +90,7 @@ def test_tables_and_rules_return_after_a_flush(operator):
         if 0 < priority < 32766:
             ip("b1-gw", f"rule delete priority {priority}")
     second_provider_route()
-    wait_until(lambda: installed() == before, "all rules and tables are back", every_s=0.3)
+    operator.wait(lambda: installed() == before, "all rules and tables are back")
     wait_seen_as("b1-host", WEB, PUBLIC["isp1"])
     wait_answered("b1-host", HOSTS["hq"])
 
@@ -143,7 +142,7 @@ def test_a_tunnel_follows_a_new_public_address(operator):
     renumber("isp3", "up0", "198.51.100.51/28", "198.51.100.49")
     try:
         wait_answered("b2-host", HOSTS["hq"])
-        wait_until(lambda: endpoint_of(operator, "b2-wan1") == "198.51.100.51", "the endpoint", every_s=0.5)
+        operator.wait(lambda: endpoint_of(operator, "b2-wan1") == "198.51.100.51", "the endpoint")
     finally:
         renumber("isp3", "up0", f"{PUBLIC['isp3']}/28", "198.51.100.49")
 
@@ -165,10 +164,10 @@ def test_a_branch_with_a_mistyped_bandwidth_stays_manageable(bed, operator):
     operator.change_pair("b2", traffic_classes=["voice"])
     try:
         operator.change("inventory/links", {"name": "b2-wan1"}, capacity_bps=100)
-        wait_until(lambda: is_shaped_to_bits() == [True, True], "both directions are shaped", every_s=0.5)
+        operator.wait(lambda: is_shaped_to_bits() == [True, True], "both directions are shaped")
         assert reaches_portal()
         operator.change("inventory/links", {"name": "b2-wan1"}, capacity_bps=10**8)
-        wait_until(lambda: is_shaped_to_bits() == [False, False], "the correction applies", every_s=0.5)
+        operator.wait(lambda: is_shaped_to_bits() == [False, False], "the correction applies")
         wait_seen_as("b2-host", HOSTS["hq"], HOSTS["b2"])
     finally:
         operator.change("inventory/links", {"name": "b2-wan1"}, capacity_bps=10**8)

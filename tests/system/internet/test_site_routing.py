@@ -52,9 +52,7 @@ def test_a_prefix_announced_at_one_branch_is_reachable_from_another_until_it_is_
         router.announce()
         for gateway in ("b1-gw", "hq-gw", "b2-gw"):
             shown = inside(gateway, "ip", "route", "show", "table", "all")
-            wait_until(
-                lambda shown=shown: "10.50.0.0" not in run(*shown), f"{gateway} withdraws it", every_s=0.2
-            )
+            operator.wait(lambda shown=shown: "10.50.0.0" not in run(*shown), f"{gateway} withdraws it")
         wait_until(lambda: "10.50.0.0/24" not in core.learned(), "the headquarters' router loses it")
         assert not seen_as("b2", HOSTS["b2"], "10.50.0.1")
 

@@ -14,7 +14,6 @@ import pytest
 from nfvportal import __version__
 from tests import CHECKOUT
 from tests.support.form_pages import FormPage
-from tests.support.waiting import wait_until
 from tests.system.package.installation import Installation, locked_versions, run, uv
 
 CAPTURE = Path(__file__).with_name("split-2-subflows.pcap")
@@ -119,7 +118,7 @@ def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installe
         operator.post("diskwatch/disks/", {"device": "nas", "path": "tmp"}, status=400)
         operator.post("diskwatch/disks/", {"device": "nas", "path": "/", "limit_percent": 0}, status=201)
         with agent_of(installed, operator, device):
-            (alarm,) = wait_until(lambda: operator.rows("alarms/"), "the alarm", every_s=0.2)
+            (alarm,) = operator.wait(lambda: operator.rows("alarms/"), "the alarm")
         assert (alarm["kind"], alarm["subject"]) == ("diskwatch.disk_full", "nas:/")
         run = operator.post("interfaces/actions/diskwatch.set_limit/", {"device": "nas", "limit_percent": 5})
         assert operator.post("interfaces/queries/diskwatch.usage/", {"device": "nas"})["limit_percent"] == 5

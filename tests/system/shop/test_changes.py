@@ -21,9 +21,7 @@ def newest(operator):
 
 
 def wait_applied(operator):
-    wait_until(
-        lambda: newest(operator)["state"] == "applied", "the change is applied", every_s=0.3, within_s=180
-    )
+    operator.wait(lambda: newest(operator)["state"] == "applied", "the change is applied")
 
 
 def revert(operator, change=None):
@@ -139,12 +137,7 @@ def test_a_staged_change_stops_at_the_site_that_it_breaks_and_one_revert_restore
         operator.wait_applied(name)
     page = FormPage(operator.browser, "/sites/change/?what=wan.networks:network&named=spare&tags=all")
     page = FormPage(operator.browser, page.save(interface_mode="set", interface="new0", pause_s=1).location)
-    wait_until(
-        lambda: re.search("Rollout : (failed|succeeded)", page.load().text),
-        "it ends",
-        every_s=1,
-        within_s=300,
-    )
+    operator.wait(lambda: re.search("Rollout : (failed|succeeded)", page.load().text), "it ends")
     assert re.search("stopped in stage 2 of 5.*hq-gw.*new0 does not exist", page.text), page.text
     assert ports() == ["new0"] * 6 + ["old0"] * 14
     revert(operator)

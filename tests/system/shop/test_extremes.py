@@ -103,10 +103,9 @@ def test_the_agent_applies_the_correction(operator, branch, model, field, value)
     )
     operator.change(table, key, **fields)
     try:
-        wait_until(
+        operator.wait(
             lambda: "applying" not in str(operator.role_states(operator.device_id(GATEWAY))),
             "the value has arrived",
-            every_s=0.3,
         )
         seen_as(OTHER_BRANCH, SHOP.internet, WEB)  # traffic uses up a shaper's tokens
     finally:

@@ -30,13 +30,12 @@ def status(operator):
 @pytest.fixture
 def built(operator):
     shop.build(operator, "b1-gw", {"interface": "lan1"}, {"interface": "lan2"})
-    wait_until(
+    operator.wait(
         lambda: (
             [row["state"] for kind in ("networks", "port_forwards") for row in status(operator)[kind]]
             == ["up"] * 4
         ),
         "the networks and the forward work",
-        every_s=0.3,
     )
     yield operator
     for host in (SHOP.staff, SHOP.guest, SHOP.camera):
@@ -58,16 +57,10 @@ def test_hosts_get_leases_and_names_guests_only_the_internet_and_the_camera_is_p
             providers=failures,
         )
     assert seen_as(SHOP.internet, SHOP.camera, HEADQUARTERS, PUBLIC_PORT, CAMERA_PORT, 10) == WEB
-    wait_until(
-        lambda: {row["name"] for row in status(built)["leases"]} == {"till", "phone", "camera"},
-        "the leases",
-        every_s=0.3,
+    built.wait(
+        lambda: {row["name"] for row in status(built)["leases"]} == {"till", "phone", "camera"}, "the leases"
     )
-    wait_until(
-        lambda: {"till", "camera"} <= {row["name"] for row in status(built)["day_hosts"]},
-        "the usage",
-        every_s=0.5,
-    )
+    built.wait(lambda: {"till", "camera"} <= {row["name"] for row in status(built)["day_hosts"]}, "the usage")
     packet = {
         "site": "b1",
         "source": "10.11.20.9",
@@ -129,7 +122,7 @@ def unplug_the_headquarters_lan(operator):
         wait_until(
             lambda: seen_as(SHOP.staff, SHOP.internet, WEB, wait_s=0.2) == BACKUP, "the backup takes over"
         )
-        assert wait_until(alarms, "an alarm", every_s=0.5)[0].startswith("hq-gw: lan0 has no carrier.")
+        assert operator.wait(alarms, "an alarm")[0].startswith("hq-gw: lan0 has no carrier.")
     finally:
         ip("hq-host", "link set eth0 up")
         ip("hq-host", "route replace default via 10.20.0.1")
@@ -191,8 +184,7 @@ def test_without_the_portal_a_branch_moves_to_its_second_headquarters_and_then_b
         wait_for([HEADQUARTERS], True, "the first returns")
         wait_until(lambda: "10.11.1.0/24" in core.learned(), "it announces the branches again")
     unplug_the_headquarters_lan(operator)
-    wait_until(
+    operator.wait(
         lambda: (status(operator)["active_pair"], status(operator)["is_fallback"]) == ("b1", False),
         "the portal knows",
-        every_s=0.5,
     )

@@ -21,7 +21,7 @@ def test_a_chain_on_a_gateway_filters_through_a_failover(bed, operator: Operator
     wait_until(lambda: mirrored("b2-host", HEADQUARTERS, CLOSED), "the port is open without a chain")
     operator.deploy("branch", "b2-gw", {"firewall": {"default": "allow", "rules": [DENY]}})
     # Starting NFs can stall the userspace tunnels, which then count as pausing for a minute.
-    wait_until(lambda: set(operator.states().values()) <= set(WORKING), "all links work", every_s=0.2)
+    operator.wait(lambda: set(operator.states().values()) <= set(WORKING), "all links work")
 
     verdict, subjects = explain(operator, "b2", "10.12.1.10", HEADQUARTERS, OPEN)
     assert (verdict, subjects.get("chain"), "link" in subjects) == ("forwarded", "branch", True)
@@ -35,7 +35,7 @@ def test_a_chain_on_a_gateway_filters_through_a_failover(bed, operator: Operator
     time.sleep(2)  # traffic before, during and after
     with dropped("isp-a", "bridge", "forward", "iifname b2", "oifname b2"):
         assert filling.wait() == 0, "the transfer ends over the other link"
-        wait_until(lambda: operator.states()["b2-fiber"] == "down", "the link is down", every_s=0.2)
+        operator.wait(lambda: operator.states()["b2-fiber"] == "down", "the link is down")
         wait_until(lambda: mirrored("b2-host", HEADQUARTERS, OPEN), "the open port answers")
         assert mirrored("b2-host", HEADQUARTERS, CLOSED) == ""
     latest = operator.get("chains/chains/branch/latency/")["newest"]

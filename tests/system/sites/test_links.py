@@ -29,7 +29,7 @@ def test_links_over_the_internet_are_tunnels(operator: Operator) -> None:
 def test_links_that_one_end_does_not_hear_are_not_up(operator: Operator) -> None:
     operator.wait_up()
     with dropped("hq-gw", "inet", "input", "udp dport 3784"):
-        wait_until(lambda: "up" not in operator.states().values(), "no link is called up")
+        operator.wait(lambda: "up" not in operator.states().values(), "no link is called up")
     operator.wait_up()
 
 
@@ -50,11 +50,11 @@ def test_a_drill_is_a_failover_that_does_not_count_against_the_provider(operator
 
     operator.wait_up()
     operator.post("wan/drills/", {"link": "b1-wan1", "duration_s": 600})
-    (failover,) = wait_until(drilled, "the gateways have noticed", every_s=0.2)
+    (failover,) = operator.wait(drilled, "the gateways have noticed")
     assert failover["link"] == "b1-wan1"
     assert failover["moves"]
     assert operator.states()["b2-fiber"] in WORKING, "it ends at the same interface"
     with dropped("isp-b", "bridge", "forward", "iifname b1", "oifname b1"):
         wait_answered("b1-host", SERVER)  # the drill ends when no other link works
-    wait_until(lambda: operator.rows("wan/drills/")[0]["words"], "the portal knows", every_s=0.2)
+    operator.wait(lambda: operator.rows("wan/drills/")[0]["words"], "the portal knows")
     assert drilled()[0]["last_heard_at_s"] not in failures()

@@ -82,9 +82,9 @@ def test_the_example_follows_a_wan_link(bed, operator, page):
         bed.restart_with_nfs(DEVICE)
         wait_until(lambda: answers(CLOSED), "the view keeps its value without the portal")
 
-    wait_until(lambda: operator.states()["b2-fiber"] in WORKING, "the other link works", every_s=0.2)
+    operator.wait(lambda: operator.states()["b2-fiber"] in WORKING, "the other link works")
     drain = operator.post("interfaces/actions/wan.drain_link/", {"link": LINK})
-    wait_until(
+    operator.wait(
         lambda: not answers(CLOSED) and operator.rows("chains/chains/guarded/alerts/"),
         "bulk traffic is blocked",
     )
@@ -112,7 +112,7 @@ def test_faulty_nfs_are_contained_and_named(operator):
 def test_a_manifest_on_the_device_becomes_a_type(operator):
     operator.deploy("searched", DEVICE, {"search": {"pattern": "one-box-marker"}})
     alerts = "/api/v1/chains/chains/searched/alerts/"
-    wait_until(lambda: answers(OPEN) and operator.rows(alerts), "it reports a match", every_s=0.3)
+    operator.wait(lambda: answers(OPEN) and operator.rows(alerts), "it reports a match")
     operator.run_job("chains/chains/searched/remove")
 
 
@@ -160,10 +160,10 @@ def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
         servers = operator.get("chains/installed-types/")["servers"]
         return next(one for server in servers for one in server["types"] if one["name"] == "passive")
 
-    wait_until(lambda: not passive()["error"], "the correction is seen", every_s=0.3)
+    operator.wait(lambda: not passive()["error"], "the correction is seen")
     assert passive()["running"] == [{"instance": "upgraded/passive", "source": "faulty 1.0"}]
     operator.apply("upgraded")
-    wait_until(lambda: passive()["running"][0]["source"] == "faulty 1.1", "the new version runs", every_s=0.3)
+    operator.wait(lambda: passive()["running"][0]["source"] == "faulty 1.1", "the new version runs")
     assert answers(OPEN)
     operator.run_job("chains/chains/upgraded/remove")
 

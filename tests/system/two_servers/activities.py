@@ -142,18 +142,21 @@ def failover(portal, victim, survivor):
             sorted(row["reported_by"]) for row in rows if row["link"] == LINK and row["restored_at_s"] is None
         ]
 
-    wait_until(lambda: recorded() == [["gw-a", "gw-b"]], "one failover is recorded", every_s=0.5)
+    wait_until(
+        lambda: recorded() == [["gw-a", "gw-b"]], "one failover is recorded", every_s=0.5, is_costly=True
+    )
     wait_until(
         lambda: LINK not in portal.operator.get("wan/map/")["mapping"].values(),
         "the subnet map avoids the link",
         every_s=0.5,
+        is_costly=True,
     )
     wait_until(lambda: len(portal.listener.got) > notified_count, "the notification arrives")
     ((headers, body),) = portal.listener.got[notified_count:]
     assert (headers["X-Sender"], json.loads(body)["event"]) == (survivor.address, "opened")
     assert LINK in json.loads(body)["text"]
     portal.lab.clear(LINK)
-    wait_until(lambda: not recorded(), "the restoration is recorded", every_s=0.5)
+    wait_until(lambda: not recorded(), "the restoration is recorded", every_s=0.5, is_costly=True)
     survivor.portal.forget_alarms()
 
 
