@@ -46,12 +46,14 @@ _CLOSE: Final = """
         ) AS at FROM wan_peerloss o WHERE o.ended_at IS NULL
     ) sign WHERE wan_peerloss.id = sign.id AND sign.at IS NOT NULL AND ended_at IS NULL
 """
-# The branch is still connected to the portal, so its report of a working provider is current.
+# The branch is still connected to the portal, so its report of a working provider is current. Both must have
+# lasted: when a provider returns, the agent can report that before its tunnels work again.
 _EXCUSE: Final = """
     UPDATE wan_peerloss o SET is_excused = true FROM wan_sitepair p, inventory_device d
     WHERE o.ended_at IS NULL AND o.is_branch AND NOT o.is_excused AND p.id = o.pair_id AND d.id = p.gateway_a_id
-      AND d.status = 'online' AND d.last_seen_at > o.began_at + interval '25 s'
+      AND d.status = 'online' AND d.last_seen_at > greatest(o.began_at, d.status_since) + interval '25 s'
       AND EXISTS (SELECT FROM wan_wanlink WHERE pair_id = p.id AND provider_report ->> 'state' = 'up'
+                  AND (provider_report ->> 'since_s')::float8 < date_part('epoch', d.last_seen_at) - 25
                   AND (provider_report ->> 'at_s')::float8 > date_part('epoch', o.began_at))
 """
 # Once its summaries have arrived, they show until when a branch that restarted had been running.

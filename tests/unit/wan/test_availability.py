@@ -131,6 +131,27 @@ def test_a_loss_whose_end_was_never_reported_ends_with_the_next_measurement(star
     assert PeerLoss.objects.get().ended_at == start + timedelta(seconds=900)
 
 
+@pytest.mark.parametrize(
+    ("online_s", "provider_up_s", "cause"),
+    [(0, 0, "headquarters"), (779, 779, "providers"), (0, 779, "providers"), (779, 0, "providers")],
+)
+def test_a_provider_that_returns_just_before_its_tunnel_keeps_the_blame(
+    start, online_s, provider_up_s, cause
+):
+    for device in ("gw-a", "gw-b"):
+        silent(start, device, 600)
+    now = start + timedelta(seconds=779)
+    Device.objects.filter(name="gw-a").update(
+        status="online", status_since=start + timedelta(seconds=online_s), last_seen_at=now
+    )
+    provider = {"state": "up", "since_s": start.timestamp() + provider_up_s, "at_s": now.timestamp()}
+    WanLink.objects.filter(link__name="dsl").update(provider_report=provider)
+    losses_settle()
+    for device in ("gw-a", "gw-b"):
+        silent(start, device, None, 780)
+    assert [each["cause"] for each in report(start)[0]["failures"]] == [cause]
+
+
 def test_sites_are_exported(pair):
     text = session_client("viewer").get("/api/v1/wan/report/export/?table=sites&format=csv").content.decode()
     assert text.splitlines()[0] == "site,availability,known_s,down_s,maintenance_s,longest_s,failure_count"
