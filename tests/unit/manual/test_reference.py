@@ -46,7 +46,7 @@ def test_generated_pages_are_current() -> None:
 def test_a_setting_without_a_description_is_reported(source, tmp_path, monkeypatch) -> None:
     (tmp_path / "nfvportal").mkdir()
     (tmp_path / "nfvportal" / "feature.py").write_text(source)
-    monkeypatch.setattr("tools.reference.sources.CHECKOUT", tmp_path)
+    monkeypatch.setattr("tools.reference.sources.ROOT", tmp_path)
     with pytest.raises(UndocumentedError, match="NEW_ONE"):
         list(settings_page.page())
 

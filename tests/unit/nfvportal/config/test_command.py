@@ -14,7 +14,8 @@ from nfvportal.inputs.documents import read_document
 from nfvportal.inventory.models import Site
 from nfvportal.notices.models import Recipient
 from nfvportal.plugins.registry import registry
-from tests.unit.nfvportal.config.documents import EXAMPLES, MAIL, NETWORK, ROOT
+from tests import CHECKOUT
+from tests.unit.nfvportal.config.documents import EXAMPLES, MAIL, NETWORK
 
 pytestmark = pytest.mark.django_db
 
@@ -53,8 +54,8 @@ def test_examples_export_and_apply_to_an_empty_portal_identically(tmp_path, monk
 
 
 def test_manual_lists_every_section_and_its_first_example_applies(tmp_path):
-    manual = (ROOT / "docs" / "configuration.md").read_text()
-    reference = (ROOT / "docs" / "reference" / "configuration.md").read_text()
+    manual = (CHECKOUT / "docs" / "configuration.md").read_text()
+    reference = (CHECKOUT / "docs" / "reference" / "configuration.md").read_text()
     assert [name for name in registry().config_sections if f"`{name}`" not in reference] == []
     (tmp_path / "a.yml").write_text(re.findall(r"(?s)```yaml\n(.*?)```", manual)[0])
     assert "Applied: 3 created" in config("apply", tmp_path)
