@@ -69,7 +69,7 @@ paper: ## compare the last benchmark results with papers and other systems
 
 screenshots: ## regenerate the manual's screenshots from the demo
 	$(SETUP) test
-	@exec $(PYTHON) -m tests.unit.manual.screenshots
+	@exec $(PYTHON) -m tests.system.screenshots
 
 lock: ## make the hashed locks again from pyproject.toml, requirements/*.in and package.json
 	$(SETUP) lock
