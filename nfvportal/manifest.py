@@ -494,7 +494,7 @@ MANIFEST = AppManifest(
         "ALARM_DELAYS": Setting(
             "",
             "seconds after which alarms open and close, instead of their defaults: `KIND=OPENS` or "
-            "`KIND=OPENS/CLOSES`, separated by commas, such as `wan.link_down=10/120`",
+            "`KIND=OPENS/CLOSES`, separated by commas, such as `health.backlog=300/60`",
             check="nfvportal.alarms.delays:check_delays",
         ),
     },

@@ -197,7 +197,6 @@ def collected(spec: dict[str, Any], heard: dict[str, list[bytes]]) -> list[dict[
     return [{name: list(column) for name, column in columns.items()} for columns in context.samples]
 
 
-@pytest.mark.slow
 def test_what_exporters_send_arrives_under_their_observers(operator: Client, tmp_path: Path) -> None:
     put(operator, {"exporters": EXPORTERS, "ipfix_port": None})
     spec, scenes = spec_now(), [SceneConnection(1), SceneConnection(2)]

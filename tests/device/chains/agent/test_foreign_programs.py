@@ -35,7 +35,6 @@ BAD_RULES = {
 }
 
 
-@pytest.mark.slow
 @with_tool("nft")
 def test_rules_that_belie_the_profile_are_refused() -> None:
     for rule, words in BAD_RULES.items():

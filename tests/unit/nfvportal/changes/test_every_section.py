@@ -168,7 +168,6 @@ def walk(client, before, section, key, name, ours, theirs):
 
 
 @pytest.mark.slow
-@pytest.mark.slow
 def test_each_change_deletion_and_creation_is_reverted(db, tmp_path, subtests):
     client = session_client("admin", is_superuser=True)
     fill(tmp_path, user := User.objects.get())
