@@ -20,9 +20,10 @@ import numpy as np
 from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.bench.steal import StealMeter
 from nfvportal.lab.topology import TOPOLOGIES
+from tests import CHECKOUT
 from tests.benchmarks.wan_bed import GATEWAYS, HOST, WanBed, wan_bed
 from tests.benchmarks.wan_recordings import names_of
-from tests.benchmarks.wan_replay import ALARMS_PER_HOUR, GAP_OF_NOTHING, GOODPUT_OF_NOTHING, ROOT
+from tests.benchmarks.wan_replay import ALARMS_PER_HOUR, GAP_OF_NOTHING, GOODPUT_OF_NOTHING
 from tests.benchmarks.wan_replay_outcome import alarm_count
 
 STEADY_BPS = 10_000_000
@@ -67,7 +68,7 @@ class Lived:
 
 def cellular_rows(options: BenchOptions) -> list[Row]:
     """Return goodput and a call's gaps beside doing nothing, false alarms, and how cuts are found, both ways."""
-    folder = Path(os.environ.get("TRACES") or ROOT / "var" / "traces").resolve()
+    folder = Path(os.environ.get("TRACES") or CHECKOUT / "var" / "traces").resolve()
     recordings = [folder / name for name in names_of(folder)] if folder.is_dir() else []
     if len(recordings) < len(PHONES):
         return [Row("cellular: not measured", None, "", goal=0.0, detail={"reason": "no recordings found"})]

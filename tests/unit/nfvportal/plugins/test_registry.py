@@ -21,7 +21,6 @@ from nfvportal.plugins.registry import Registry, registry
 from tests import CHECKOUT
 from tests.support.demo import pair  # noqa: F401
 
-ROOT = CHECKOUT
 MISNAMED = AppManifest(name="other", title="Other")
 
 
@@ -30,7 +29,7 @@ def app(name="dns", **fields):
 
 
 def test_the_default_apps_are_the_entry_points_of_the_package():
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    project = tomllib.loads((CHECKOUT / "pyproject.toml").read_text())["project"]
     assert tuple(project["entry-points"][discovery.GROUP]) == DEFAULT_APPS
 
 
@@ -39,10 +38,14 @@ def test_the_core_names_no_module_role_event_task_or_alarm_of_an_app():
     named = re.compile(
         rf"\bapps[./]({names})\b|(?<![\w/.])({names})\.[a-z_]{{3,}}|[\"'](/api/v1)?/({names})/"
     )
-    shared = [*ROOT.glob("templates/*.html"), *ROOT.glob("templates/parts/*"), *ROOT.glob("static/js/*.js")]
+    shared = [
+        *CHECKOUT.glob("templates/*.html"),
+        *CHECKOUT.glob("templates/parts/*"),
+        *CHECKOUT.glob("static/js/*.js"),
+    ]
     found = [
-        f"{path.relative_to(ROOT)}: {match[0]}"
-        for path in (*ROOT.glob("nfvportal/**/*.py"), *shared)
+        f"{path.relative_to(CHECKOUT)}: {match[0]}"
+        for path in (*CHECKOUT.glob("nfvportal/**/*.py"), *shared)
         if "migrations" not in path.parts and (match := named.search(path.read_text()))
     ]
     assert found == []
@@ -79,7 +82,7 @@ def test_a_wrong_declaration_is_named(manifest, message):
     [
         ({}, "no such app is installed. Installed apps: wan, chains, mptcp, cluster, slices"),
         ({"dns": "no_such_module:MANIFEST"}, "cannot be imported: ModuleNotFoundError"),
-        ({"dns": f"{__name__}:ROOT"}, "must be an AppManifest"),
+        ({"dns": f"{__name__}:CHECKOUT"}, "must be an AppManifest"),
         ({"dns": f"{__name__}:MISNAMED"}, "is named 'other' and its entry point 'dns'"),
     ],
 )
