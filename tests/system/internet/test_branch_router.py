@@ -78,12 +78,10 @@ def test_sites_break_out_and_management_survive_a_black_hole(operator):
 
 def test_tables_and_rules_return_after_a_flush(operator):
     def installed():
-        rules = run(*inside("b1-gw", "ip", "rule"))
-        return set(rules.splitlines()), set(nft("b1-gw", "list tables").splitlines())
+        """Without the proxy, which is off but stays until the last connection of any earlier test has ended."""
+        rules = {rule for rule in ip("b1-gw", "rule").splitlines() if not rule.startswith("1:")}
+        return rules, {table for table in nft("b1-gw", "list tables").splitlines() if "proxy" not in table}
 
-    # Internet access through the headquarters uses the proxy, which stays until its last connection has ended.
-    operator.wait(lambda: not any("proxy" in table for table in installed()[1]), "the proxy is gone")
-    wait_until(lambda: not any(rule.startswith("1:") for rule in installed()[0]), "its rule is gone")
     rules, _ = before = installed()
     nft("b1-gw", "flush ruleset")
     for priority in (int(rule.partition(":")[0]) for rule in rules):
