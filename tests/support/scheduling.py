@@ -19,11 +19,11 @@ from nfvportal.plane.waiting import running_count
 
 PARTS = ("fast", "slow", "device", "demo", "system", "timing")
 DURATIONS = Path(__file__).with_name("durations.json")
-# More portals than this starve each other on two cores, and their links seem to fail.
-PORTALS_AT_ONCE = 3
-# With more runnable threads per core, another test would only slow the portals down, which use CPU time meanwhile.
-CROWDED_PER_CORE = 2
-YIELD_AT_MOST_S = 60
+# A portal and its agents use CPU time for as long as they run, so each test that slows them down adds work.
+PORTALS_AT_ONCE = 2
+# Runnable threads per core, above which a spare worker waits.
+CROWDED_PER_CORE = 1.25
+YIELD_AT_MOST_S = 300
 _worker_pids: list[int] = []
 
 
@@ -65,7 +65,7 @@ class SpareWorker:
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_protocol(self, item):
-        if item.path != self._path:
+        if item.path != self._path and part_of(item) != "fast":
             self._path = item.path
             deadline_s = time.monotonic() + YIELD_AT_MOST_S
             while _is_crowded() and time.monotonic() < deadline_s:
@@ -111,7 +111,7 @@ def pytest_collection_modifyitems(config, items):
 
 
 class BatchScheduling(LoadGroupScheduling):
-    """The first workers take the batches with a portal, and the others take none."""
+    """The first workers take the batches with a portal, and the others fill their pauses with the shortest files."""
 
     def __init__(self, config, log):
         super().__init__(config, log)
@@ -127,7 +127,8 @@ class BatchScheduling(LoadGroupScheduling):
         if not allowed:
             node.shutdown()
             return
-        chosen = max(allowed, key=lambda batch: (_has_portal(batch), self._durations_s.get(batch, 0)))
+        pick = max if len(allowed) == len(self.workqueue) else min
+        chosen = pick(allowed, key=lambda batch: (_has_portal(batch), self._durations_s.get(batch, 0)))
         self.workqueue.move_to_end(chosen, last=False)
         super()._assign_work_unit(node)
 

@@ -42,12 +42,12 @@ def test_it(busy, worker_id):
 
 @pytest.mark.slow
 def test_a_folder_of_scenarios_has_one_worker_portals_are_limited_and_costs_are_recorded(tmp_path):
-    folders = ["system/shared"] * 2 + ["system"] * (PORTALS_AT_ONCE + 1) + ["device", "timing"]
+    folders = ["system/shared"] * 2 + ["system"] * (PORTALS_AT_ONCE + 1) + ["unit", "timing"]
     for number, folder in enumerate(folders):
         (tmp_path / "tests" / folder).mkdir(parents=True, exist_ok=True)
         (tmp_path / "tests" / folder / f"test_{number}.py").write_text(NOTING)
     options = "--disable-plugin-autoload -p xdist -p tests.support.scheduling -p tests.support.costs"
-    options += f" --costs=costs --part system --part device -n {PORTALS_AT_ONCE + 1} --dist loadgroup"
+    options += f" --costs=costs --part system --part fast -n {PORTALS_AT_ONCE + 1} --dist loadgroup"
     environment = os.environ | {"PYTHONPATH": str(CHECKOUT)}
     subprocess.run(
         [sys.executable, "-m", "pytest", *options.split()], cwd=tmp_path, env=environment, check=True
