@@ -1,7 +1,9 @@
 """Pytest plugin: ``--costs FILE`` records the wall and CPU time of each test file and shared fixture.
 
-CPU time is that of the test process and its descendants, without daemons that detach. A file's times include the
-fixtures that it starts. ``python -m tests.support.costs FILE`` saves the durations by which batches are ordered.
+CPU time is that of the test process and its descendants, without those that detach or are orphaned.
+A file's times include the fixtures that it starts.
+
+``python -m tests.support.costs FILE`` saves the durations by which batches are ordered.
 """
 
 import contextlib
@@ -57,7 +59,7 @@ class Recorder:
         return time.monotonic(), tree_cpu_s(os.getpid())
 
     def _record(self, kind: str, name: str, began: tuple[float, float]) -> None:
-        wall_s, cpu_s = (round(now - then, 2) for now, then in zip(self._now(), began, strict=True))
+        wall_s, cpu_s = (round(max(now - then, 0), 2) for now, then in zip(self._now(), began, strict=True))
         with self._path.open("a") as file:
             file.write(json.dumps({"kind": kind, "name": name, "wall_s": wall_s, "cpu_s": cpu_s}) + "\n")
 
@@ -71,14 +73,15 @@ class Recorder:
         finally:
             self._record("fixture", f"{fixturedef.baseid}::{fixturedef.argname}", began)
 
-    @pytest.hookimpl(wrapper=True)
-    def pytest_runtest_protocol(self, item, nextitem):
+    def pytest_runtest_logstart(self):
         self._file_began = self._file_began or self._now()
-        result = yield
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_teardown(self, item, nextitem):
+        """Record before the last teardown: the time of processes that are killed with their parent is lost."""
         if nextitem is None or nextitem.path != item.path:
             self._record("file", item.nodeid.partition("::")[0], self._file_began)
             self._file_began = None
-        return result
 
     def pytest_terminal_summary(self, terminalreporter):
         for kind in ("fixture", "file"):
