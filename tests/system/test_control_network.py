@@ -5,11 +5,13 @@ from contextlib import suppress
 from functools import partial
 from typing import Literal
 
-from playwright.sync_api import Browser, Page, expect
+import pytest
 from playwright.sync_api import Error as PlaywrightError
+from playwright.sync_api import Page, expect
 
 from tests.bed.pages import press_until_focused, watched_page
 from tests.bed.portal import whole_portal
+from tests.support.chromium import MISSING, chromium, chromium_path
 from tests.support.waiting import wait_until
 from tests.system.pages.looks import assert_all_looks, assert_fits_and_reads, look
 
@@ -61,8 +63,10 @@ def cut_repair_undo(page: Page) -> None:
     expect(verdict).not_to_contain_text("cannot reach")
 
 
-def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone(browser: Browser) -> None:
+@pytest.mark.skipif(chromium_path() is None, reason=MISSING)
+def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone() -> None:
     with (
+        chromium() as browser,
         whole_portal("--topology", "control") as portal,
         watched_page(browser, portal.url, **look("dark", 390)) as watched,
     ):
