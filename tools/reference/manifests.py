@@ -22,7 +22,7 @@ Look up what an alarm means, and when it opens and closes. [Notifications](../no
 | Opens | How long the condition must last. "5× per hour": it also opens at the fifth occurrence within an hour, however short each was. Such a flapping alarm stays open until the condition has been absent for a fifth of an hour. |
 | Closes | How long the condition must be absent. Alarms close automatically; acknowledging one does not close it. |
 
-The name after each title is the alarm's `kind` in the API, in webhooks and in [metrics](metrics.md). The delays are fixed."""
+The name after each title is the alarm's `kind` in the API, in webhooks and in [metrics](metrics.md). The delays are defaults, which you can [change](../notifications.md#change-an-alarms-delays)."""
 EVENTS: Final = """\
 Look up the types in the event log. An event records one occurrence; a condition that lasts is an [alarm](alarms.md).
 
