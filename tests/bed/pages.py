@@ -11,6 +11,7 @@ from playwright.sync_api import Browser, ConsoleMessage, Locator, Page, expect
 
 from tests.bed.portal import WholePortal
 from tests.support.chromium import MISSING, chromium, chromium_path
+from tests.support.scheduling import DRIVER_NICE, set_session_nice
 from tests.support.waiting import PATIENCE_S
 
 # Runs before any script of the page; the messages reach us through the console.
@@ -118,6 +119,9 @@ def browser() -> Iterator[Browser]:
     if chromium_path() is None:
         pytest.skip(MISSING)
     with chromium() as started:
+        # All of Chromium is one session, which would get no more CPU time than each of a portal's daemons.
+        processes = started.new_browser_cdp_session().send("SystemInfo.getProcessInfo")["processInfo"]
+        set_session_nice(processes[0]["id"], DRIVER_NICE)
         yield started
 
 

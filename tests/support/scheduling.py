@@ -8,22 +8,17 @@ import contextlib
 import json
 import os
 import signal
-import time
 from pathlib import Path
-from statistics import mean
 
 import pytest
 from xdist.scheduler import LoadGroupScheduling
 
-from nfvportal.plane.waiting import running_count
-
 PARTS = ("fast", "slow", "device", "demo", "system", "timing")
 DURATIONS = Path(__file__).with_name("durations.json")
-# A portal and its agents use CPU time for as long as they run, so each test that slows them down adds work.
-PORTALS_AT_ONCE = 2
-# Runnable threads per core, above which a spare worker waits.
-CROWDED_PER_CORE = 1.25
-YIELD_AT_MOST_S = 300
+# The folder from which each worker takes batches first. Portals and labs use CPU time for as long as they run, so
+# each further one that slows them down adds work. Unit tests only fill their pauses.
+LANES = ("system", "system", "device", "unit")
+DRIVER_NICE, FILLER_NICE = -7, 5
 _worker_pids: list[int] = []
 
 
@@ -45,32 +40,10 @@ def _has_portal(batch: str) -> bool:
     return batch.startswith("tests/system/")
 
 
-def _takes_portals(worker_id: str) -> bool:
-    return int(worker_id.removeprefix("gw")) < PORTALS_AT_ONCE
-
-
-def _is_crowded() -> bool:
-    counts = []
-    for _ in range(10):
-        time.sleep(0.05)
-        counts.append(running_count() - 1)
-    return mean(counts) > CROWDED_PER_CORE * len(os.sched_getaffinity(0))
-
-
-class SpareWorker:
-    """Starts a file only when the cores have time for it, as ``make --load-average`` does."""
-
-    def __init__(self) -> None:
-        self._path = None
-
-    @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_runtest_protocol(self, item):
-        if item.path != self._path and part_of(item) != "fast":
-            self._path = item.path
-            deadline_s = time.monotonic() + YIELD_AT_MOST_S
-            while _is_crowded() and time.monotonic() < deadline_s:
-                time.sleep(1)
-        return (yield)
+def set_session_nice(pid: int, nice: int) -> None:
+    """Set the CPU share of a process's session. Only root may raise it."""
+    with contextlib.suppress(OSError):
+        Path(f"/proc/{pid}/autogroup").write_text(str(nice))
 
 
 def pytest_addoption(parser):
@@ -81,8 +54,6 @@ def pytest_configure(config):
     """Linux shares CPU time between sessions. In a common one, all workers would get as much as one daemon."""
     if hasattr(config, "workerinput"):
         os.setsid()
-        if not _takes_portals(config.workerinput["workerid"]):
-            config.pluginmanager.register(SpareWorker())
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -99,10 +70,9 @@ def pytest_xdist_newgateway(gateway):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
-    """A test that drives many daemons must not starve between them. Only root may raise a session's share."""
+    """A test that drives many daemons must not starve between them."""
     if hasattr(item.config, "workerinput"):
-        with contextlib.suppress(OSError):
-            Path("/proc/self/autogroup").write_text("0" if part_of(item) in ("fast", "slow") else "-7")
+        set_session_nice(os.getpid(), {"fast": 0, "slow": FILLER_NICE}.get(part_of(item), DRIVER_NICE))
 
 
 def pytest_collection_modifyitems(config, items):
@@ -111,7 +81,7 @@ def pytest_collection_modifyitems(config, items):
 
 
 class BatchScheduling(LoadGroupScheduling):
-    """The first workers take the batches with a portal, and the others fill their pauses with the shortest files."""
+    """A worker whose folder is done helps with the others, but starts no further portal."""
 
     def __init__(self, config, log):
         super().__init__(config, log)
@@ -122,13 +92,13 @@ class BatchScheduling(LoadGroupScheduling):
         return batch_of(nodeid) if group == nodeid else group
 
     def _assign_work_unit(self, node):
-        takes_portals = _takes_portals(node.gateway.id)
-        allowed = [batch for batch in self.workqueue if takes_portals or not _has_portal(batch)]
+        lane = LANES[int(node.gateway.id.removeprefix("gw")) % len(LANES)]
+        allowed = [batch for batch in self.workqueue if lane == "system" or not _has_portal(batch)]
         if not allowed:
             node.shutdown()
             return
-        pick = max if len(allowed) == len(self.workqueue) else min
-        chosen = pick(allowed, key=lambda batch: (_has_portal(batch), self._durations_s.get(batch, 0)))
+        own = [batch for batch in allowed if batch.startswith(f"tests/{lane}/")]
+        chosen = max(own or allowed, key=lambda batch: self._durations_s.get(batch, 0))
         self.workqueue.move_to_end(chosen, last=False)
         super()._assign_work_unit(node)
 

@@ -8,8 +8,9 @@ import pytest
 
 from nfvportal.supervise.setup import CHECKOUT
 from tests.support.costs import read_costs
-from tests.support.scheduling import PORTALS_AT_ONCE
+from tests.support.scheduling import LANES
 
+PORTALS_AT_ONCE = LANES.count("system")
 TESTS = """
 import pathlib, pytest
 
