@@ -2,7 +2,7 @@
 
 Plain is what nearly all packets are: up to two VLAN tags, IPv4 without options or IPv6 without extension headers, but
 for one of authentication; not a fragment, no neighbour discovery or ICMPv6 error, a whole header of TCP, UDP or ICMP
-(over IPv4 only questions and answers, whose identifier stands for the port of who asks), no checksum of 0xFFFF. Tunnels
+(over IPv4 only requests and replies; their identifier stands for the client's port), no checksum of 0xFFFF. Tunnels
 of IPsec and GRE are plain too, and have no ports. Whatever else comes is for Python, which must read and change plain
 packets in the same way.
 
@@ -33,6 +33,7 @@ NEIGHBOUR_FIRST, NEIGHBOUR_LAST = 133, 137
 _LAST_ERROR_6: Final = 4
 # Types of ICMP over IPv4 with an identifier.
 ECHO, ECHO_REPLY, TIMESTAMP, TIMESTAMP_REPLY = 8, 0, 13, 14
+ECHO_6, ECHO_REPLY_6 = 128, 129
 BACK: Final = KEY_BYTES
 ASKED: Final = 2 * KEY_BYTES  # room for one more key
 L3, VERSION, PROTO, L4, L4_SUM, IP_BYTES = range(3 * KEY_BYTES, 3 * KEY_BYTES + 48, 8)
@@ -91,6 +92,8 @@ def read_plain(frame: int, size: int, seen: int) -> int:
             if 1 <= kind <= _LAST_ERROR_6 or NEIGHBOUR_FIRST <= kind <= NEIGHBOUR_LAST:
                 return 0
             l4_sum = l4 + 2  # IPv4's addresses are no part of it
+            if kind in (ECHO_6, ECHO_REPLY_6):
+                ports = load16(frame + l4 + 4) << 16 * (kind - ECHO_6)
         elif kind in (ECHO, TIMESTAMP):
             ports = load16(frame + l4 + 4)
         elif kind in (ECHO_REPLY, TIMESTAMP_REPLY):
@@ -194,10 +197,10 @@ def write_address(journal: int, frame: int, seen: int, is_destination: int, addr
 
 @inlined
 def write_port(journal: int, frame: int, seen: int, is_destination: int, port: int) -> None:
-    """Write a port of a plain packet, or the identifier of ICMP over IPv4."""
+    """Write a port of a plain packet, or the identifier of ICMP."""
     l4, l4_sum = load64(seen + L4), load64(seen + L4_SUM)
     place = frame + l4 + 2 * is_destination
-    if load64(seen + PROTO) == ICMP:
+    if load64(seen + PROTO) in (ICMP, ICMPV6):
         place, l4_sum = frame + l4 + 4, l4 + 2
     old = net16(place)
     note(journal, place)

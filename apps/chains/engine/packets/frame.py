@@ -20,6 +20,8 @@ from apps.chains.engine.packets.checksum import MODULUS, word_sum
 from apps.chains.engine.packets.protocols import (
     AH,
     ANSWERS,
+    ECHO_6,
+    ECHO_REPLY_6,
     ERRORS,
     ERRORS_6,
     ICMP,
@@ -226,8 +228,10 @@ class Frame:
         return ports
 
     def _icmpv6_ports(self, at: int, end: int) -> tuple[int, int]:
-        """Take in what an error quotes, unless that has extension headers; return where its ports are."""
+        """Like ``_icmp_ports``. A quoted packet with extension headers is not read."""
         data, quote, inner = self.data, at + 8, at + 48
+        if data[at] in (ECHO_6, ECHO_REPLY_6):
+            return (at + 4, 0) if data[at] == ECHO_6 else (0, at + 4)
         if data[at] not in ERRORS_6 or self.datagram >= 0 or end < inner + 8 or data[quote] >> 4 != 6:
             return 0, 0
         proto = data[quote + 6]
@@ -235,7 +239,9 @@ class Frame:
             return 0, 0
         self.quote = quote
         self.payload = inner + (18 if proto == TCP and end >= inner + 18 else 8)
-        return (0, 0) if proto == ICMPV6 else (inner + 2, inner)
+        if proto != ICMPV6:
+            return inner + 2, inner
+        return {ECHO_6: (0, inner + 4), ECHO_REPLY_6: (inner + 4, 0)}.get(data[inner], (0, 0))
 
     @property
     def quoted(self) -> tuple[int, int, int]:

@@ -14,6 +14,7 @@ FIN, SYN, RST, PSH, ACK = 1, 2, 4, 8, 16
 QUESTIONS: Final = frozenset({8, 13})
 ANSWERS: Final = frozenset({0, 14})
 ERRORS: Final = frozenset({3, 4, 11, 12})
+ECHO_6, ECHO_REPLY_6 = 128, 129
 # ICMPv6 errors (RFC 4443): destination unreachable, packet too big, time exceeded, parameter problem.
 ERRORS_6: Final = frozenset({1, 2, 3, 4})
 # Types of ICMPv6 that are to IPv6 what ARP is to IPv4 (RFC 4861).
