@@ -101,10 +101,14 @@ class ClassifierLoop:
         """Take the routes of known connections."""
         for chain, records in tables.get("routes", {}).items():
             self._known.setdefault(int(chain), number_table(KNOWN_MAX)).load(records)
+        self._plane.tracker.connections.load(tables.get("tracker", {}).get("connections", b""))
 
     def tables(self) -> Tables:
         """Return the routes of known connections."""
-        return {"routes": {str(chain): table.dump() for chain, table in self._known.items()}}
+        return {
+            "routes": {str(chain): table.dump() for chain, table in self._known.items()},
+            "tracker": {"connections": self._plane.tracker.connections.dump()},
+        }
 
     def prepare(self, raw: Mapping[str, Any], applied: Mapping[str, Any] | None) -> ClassifierSpec:
         """Check a spec, and return all flows to user space for it."""
@@ -281,6 +285,8 @@ class ClassifierLoop:
     def _active_path(self, rules: Rules, frame: bytes) -> int:
         """Return the path of a frame in one layer; 0 if it has none, or that path is not deployed."""
         path = rules.path_of(frame) if rules.rules else 0
+        if path in self._flows:
+            path = self._plane.tracker.path_of(frame, self._flows[path].side, path)
         flow = self._flows.get(path)
         return path if flow is not None and (flow.epoch or flow.wanted) else 0
 

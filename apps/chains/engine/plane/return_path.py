@@ -53,6 +53,11 @@ def direction_of(number: int) -> tuple[int, bool]:
     return number & ~_RETURN, number >= _RETURN
 
 
+def opposite_of(number: int) -> int:
+    """Return the number of the same chain's other direction."""
+    return number ^ _RETURN
+
+
 def functions_back(chain: Chain) -> list[int]:
     """Return which network functions replies meet, in their order; none where the chain is one way."""
     if chain.is_one_way:

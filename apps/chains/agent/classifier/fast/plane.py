@@ -19,6 +19,7 @@ from apps.chains.agent.classifier.fast.routes import Fork, Route, RouteRecord
 from apps.chains.agent.classifier.fast.sides import FABRIC_AT, Side, carry, classify, launch, release
 from apps.chains.agent.classifier.fast.stacking import take_punted
 from apps.chains.agent.classifier.fast.stand_ins import Workspace
+from apps.chains.agent.classifier.fast.tracking import ConnectionTracker
 from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow, RouteFlow, Rules
 from apps.chains.agent.fast.arrivals import FrameTable
 from apps.chains.agent.fast.exits import NIL, TRACED, Exit, Out, Outbox, Traced
@@ -99,6 +100,7 @@ class ClassifierPlane:
         self._closed = SharedMemory(RouteRecord.BYTES)
         self.host_tables = (HostTable(), HostTable())
         self._translating: Collection[int] = ()
+        self.tracker = ConnectionTracker()
         self.follow((Rules(()), Rules(())))
         self.hold()
 
@@ -112,6 +114,14 @@ class ClassifierPlane:
         self._rules = [self._rule_table(rules) for rules in first]
         self._second_rules = [self._rule_table(rules) if rules.rules else None for rules in second]
         self._first_paths = {path for rules in first for path, _ in rules.rules}
+        of_site = [
+            (rules, table.address)
+            for side in (INGRESS, EGRESS)
+            for rules, table in ((first[side], self._rules[side]), (second[side], self._second_rules[side]))
+            if table and rules.rules and not rules.is_stacked
+        ]
+        self.tracker.follow(of_site, {path: fork.address for path, fork in self._forks.items()})
+        self._work.set(Workspace.tracker, self.tracker.address)
         self._link_layers()
 
     def _rule_table(self, rules: Rules) -> RuleTable:
@@ -120,6 +130,7 @@ class ClassifierPlane:
     def _link_layers(self) -> None:
         for (path, index), record in self._paths.items():
             second = self._second_rules[record.flow.side] if path in self._first_paths else None
+            record.set_tracked(path in self.tracker.forks)
             record.continue_with(
                 0 if record.is_last else self._paths[path, index + 1].address, second.address if second else 0
             )
@@ -216,6 +227,7 @@ class ClassifierPlane:
 
     def set_time(self, now_s: int) -> None:
         """Tell the time by which the routes of connections expire."""
+        self.tracker.set_time(now_s)
         for path, flow in self._flows.items():
             flow.now_s = now_s
             self._forks[path].set(Fork.now_s, now_s)

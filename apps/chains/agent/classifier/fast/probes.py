@@ -5,8 +5,9 @@ from apps.chains.agent.classifier.fast.kernel_entries import KernelEntry
 from apps.chains.agent.classifier.fast.parking import Parked, park, room_for
 from apps.chains.agent.classifier.fast.routes import RouteRecord, note_packet, route_in, send_packet
 from apps.chains.agent.classifier.fast.stand_ins import Workspace, discard_until, piece_for, weigh
+from apps.chains.agent.classifier.fast.tracking import renew_connection
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, STAND_IN, flush
-from nfvportal.plane.headers import read_plain
+from nfvportal.plane.headers import BACK, read_plain
 from nfvportal.plane.jit.kernels import compiled, inlined
 from nfvportal.plane.memory import add64, load64, store8, store64
 from nfvportal.plane.system_calls import memcpy
@@ -100,6 +101,9 @@ def launch_probes(outbox: int, work: int, flows: int, count: int, task: int, now
     for place in range(flows, flows + 8 * count, 8):
         flow = load64(place)
         read_plain(flow + Flow.headers, load64(flow + Flow.size), seen)
+        if load64(work + Workspace.tracker):
+            side = load64(load64(flow + Flow.route) + RouteRecord.is_return)
+            renew_connection(load64(work + Workspace.tracker), seen + side * BACK, 0)
         is_on_route = route_in(load64(flow + Flow.fork), flow + Flow.headers, seen) == load64(
             flow + Flow.route
         )

@@ -10,6 +10,7 @@ from typing import Final
 from apps.chains.agent.classifier.fast.next_hops import Notes, note_entry, readdress
 from apps.chains.agent.classifier.fast.parking import Parking
 from apps.chains.agent.classifier.fast.replies import Replies, keep_original
+from apps.chains.agent.classifier.fast.tracking import tracked_fork
 from apps.chains.agent.classifier.matching import (
     BINS,
     EGRESS,
@@ -84,6 +85,7 @@ class RouteRecord(Record):
     is_full = word()  # no more flows may be offloaded
     next_rules = word()  # the rule table for packets that come out; 0 if they leave
     next_segment = word()  # its record, if the path goes on
+    tracked_path = word()  # its number, if connections are noted as they leave this record
     timed = word()
     dropped_by = words(256)
     bins = words(BINS)
@@ -127,9 +129,12 @@ def _is_mptcp_handshake(frame: int, seen: int) -> int:
 
 
 @inlined
-def route_of(rules: int, frame: int, seen: int) -> int:
+def route_of(tracker: int, rules: int, frame: int, seen: int) -> int:
     """Return the record of the route that a plain packet takes; 0 if it has no path, or ``FOR_PYTHON``."""
-    return route_in(rule_value(0, rules, seen), frame, seen)
+    fork = rule_value(0, rules, seen)
+    if tracker and fork:
+        fork = tracked_fork(tracker, rules, frame, seen, fork)
+    return route_in(fork, frame, seen)
 
 
 @compiled
@@ -273,6 +278,10 @@ class Route:
     def continue_with(self, segment: int, rules: int) -> None:
         """Give what comes out to a record, or match it against a rule table, or with 0 for both send it."""
         self._memory.fill({RouteRecord.next_segment: segment, RouteRecord.next_rules: rules})
+
+    def set_tracked(self, is_tracked: bool) -> None:
+        """Note the connections that leave its path, or stop that."""
+        self._memory.set(RouteRecord.tracked_path, self.run.spec.path if is_tracked and self.is_last else 0)
 
     def allow_stand_ins(self, piece_max: int, *, is_offloading: bool, is_current: bool) -> None:
         """Use the shortcuts of the path's spec, with stand-ins up to this length; with 0, use none.

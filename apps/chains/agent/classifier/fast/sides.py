@@ -126,7 +126,7 @@ def classify(
 ) -> int:
     """Send frames onto their paths, or to the side ``other``; return the number of one for Python, or ``count``."""
     number, table = first, load64(work + Workspace.handover)
-    at_ns = now_ns(table + Handover.clock)
+    at_ns, tracker = now_ns(table + Handover.clock), load64(work + Workspace.tracker)
     while number < count:
         frame, size, seen, packets = frame_at(ring, number), frame_size(ring, number), outbox + Out.seen, 1
         is_long = size == 0
@@ -138,9 +138,9 @@ def classify(
             packets = segments_of(frame, size - header_bytes(frame, seen))
         elif not read_plain(frame, size, seen):
             break
-        record = route_of(load64(side + Side.rules), frame, seen)
+        record = route_of(tracker, load64(side + Side.rules), frame, seen)
         if not record and load64(side + Side.second_rules):
-            record = route_of(load64(side + Side.second_rules), frame, seen)
+            record = route_of(tracker, load64(side + Side.second_rules), frame, seen)
         if not record:
             add64(work + Workspace.untouched, packets)
             if not is_long:

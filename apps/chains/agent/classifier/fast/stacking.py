@@ -14,8 +14,9 @@ from apps.chains.agent.classifier.fast.routes import (
     send_packet,
 )
 from apps.chains.agent.classifier.fast.stand_ins import Workspace, launch_long, piece_for
+from apps.chains.agent.classifier.fast.tracking import note_request
 from apps.chains.agent.fast.exits import Out
-from nfvportal.plane.headers import SEEN_BYTES, header_bytes, read_plain
+from nfvportal.plane.headers import BACK, SEEN_BYTES, header_bytes, read_plain, tcp_flags
 from nfvportal.plane.jit.kernels import compiled
 from nfvportal.plane.long_frames import HEADERS_MAX, OFFLOAD_BYTES, cut_long, mss_of, write_checksum
 from nfvportal.plane.memory import add64, load64, store64
@@ -32,13 +33,17 @@ def hand_on(outbox: int, work: int, record: int, frame: int, size: int, is_long:
     The outbox's ``seen`` has the layout of a long frame, and still has it if the result is 0.
     """
     seen, second = work + Workspace.long_seen, load64(record + RouteRecord.next_segment)
+    tracker, path = load64(work + Workspace.tracker), load64(record + RouteRecord.tracked_path)
+    if path and read_plain(frame, size, seen):
+        side = load64(record + RouteRecord.is_return)
+        note_request(tracker, seen + side * BACK, tcp_flags(frame, seen), side, path)
     if not second and not load64(record + RouteRecord.next_rules):
         return 0
     if is_long:
         memcpy(seen, outbox + Out.seen, SEEN_BYTES)
     if not second:  # a segment is always open: an epoch must be able to empty
         rules = load64(record + RouteRecord.next_rules)
-        second = route_of(rules, frame, seen) if read_plain(frame, size, seen) else FOR_PYTHON
+        second = route_of(tracker, rules, frame, seen) if read_plain(frame, size, seen) else FOR_PYTHON
         if not second:
             return 0
         if second != FOR_PYTHON and not load64(second + RouteRecord.is_open):

@@ -70,6 +70,7 @@ class Workspace(Record):
 
     untouched = word()  # packets without a path
     failed = word()  # long frames that were not read or sent
+    tracker = word()  # see ``tracking``; 0 if none is needed
     segment_max = word()  # the longest segment that a path takes
     candidates = word()  # a mailbox
     handover = word()
