@@ -90,10 +90,19 @@ class ForwardsPart(Part):
                 [
                     each
                     for each in translated
-                    if _is_of(each, gone) and not _is_of(each, working, checks_source=True)
+                    if _is_of(each, gone)
+                    and not _is_of(each, _at_address(each, working, nearby), checks_source=True)
                 ]
             )
         self._installed = frozenset(working)
+
+
+def _at_address(
+    connection: Connection, forwards: Collection[Forward], public: Collection[str]
+) -> list[Forward]:
+    """Return the forwards on the address that a connection uses: this gateway's, or its headquarters'."""
+    is_own = bool(containing(connection.original.destination, public))
+    return [each for each in forwards if (each.via == PROVIDERS) == is_own]
 
 
 def _forget_unanswered(forwards: Collection[Forward], public: Collection[str]) -> None:

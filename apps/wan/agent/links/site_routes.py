@@ -232,5 +232,20 @@ def remove_unwanted(
         nexthops += [
             netlink.pack_nexthop_delete(item.id) for item in old.nexthops if item.id not in wanted_ids
         ]
+    # An IPv6 nexthop caches one of its routes. Once that is deleted, ``ip route get`` fails for the others.
+    stale = {
+        route.nexthop_id
+        for each in held.values()
+        for route in each.routes
+        if ":" in route.prefix and route.place not in places
+    }
+    renewed = [
+        netlink.pack_nexthop_replace(each)
+        for pair in wanted.values()
+        for each in pair.nexthops
+        if each.id in stale
+    ]
     kernel.send_all([*rules, *routes, *nexthops], ignore=GONE)
+    if renewed:
+        kernel.send(renewed)
     return len(rules) + len(routes) + len(nexthops)

@@ -65,6 +65,7 @@ class ProxyProcesses:
         if not self._has_searched:
             await self._find_draining()
         if (ends, sorted(lost)) != (self.ends, self._lost):
+            self._reset_moved(ends)
             self.ends, self._lost = ends, sorted(lost)
             self._send_ends()
             for writer in self._draining.values():
@@ -89,6 +90,17 @@ class ProxyProcesses:
     @property
     def _tasks(self) -> list[asyncio.Task[None]]:
         return [task for task in (self._keeper, *self._draining) if task and not task.done()]
+
+    def _reset_moved(self, ends: Sequence[End]) -> None:
+        """Reset the connections to a former address of the headquarters, which would hang once that is gone."""
+        addresses = {end.number: end.called_at[0] for end in ends}
+        if moved := [
+            end.number for end in self.ends if addresses.get(end.number) not in (None, end.called_at[0])
+        ]:
+            for writer in self._draining.values():
+                _send(writer, {"lost": moved})
+            self.ends, self._lost = ends, moved
+            self._send_ends()
 
     def _send_ends(self) -> None:
         if self._current is not None:

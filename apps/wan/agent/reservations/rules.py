@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from ipaddress import collapse_addresses, ip_network
 from typing import Any, Final
 
-from apps.wan.agent.shared.marks import IS_RESERVED, mark_of
+from apps.wan.agent.shared.marks import HAIRPIN_MARK, IS_RESERVED, mark_of
 from apps.wan.agent.shared.nft import place_of, reservation_matches
 from apps.wan.agent.shared.queue_layout import reserved_queues
 from apps.wan.engine.addresses import of_version
@@ -55,7 +55,7 @@ def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
             jumps.append(f"{family} saddr {_set(own)} {family} daddr {_set(remote)} {jump}")
     if branches:
         jumps.append(f"{family} daddr vmap {_set(map(' : '.join, branches.items()))}")
-    yield chain("arrive", RESERVATION_MARKING, *jumps)
+    yield chain("arrive", RESERVATION_MARKING, f"meta mark {HAIRPIN_MARK:#x} accept", *jumps)
     encrypted = (each for pair in pairs for each in pair.reservations if each.requires_encryption)
     if any(match.has_ports and match.protocol != "tcp" for each in encrypted for match in each.matches):
         # Later fragments have no ports. Any use of conntrack makes the kernel reassemble them first.
