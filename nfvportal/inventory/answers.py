@@ -147,4 +147,4 @@ def _word(state: _State, is_marked: bool) -> tuple[AnswerWord, str, datetime | N
         return AnswerWord.SILENT, reason, state.status_since if was_seen else None
     if is_answered and state.applied_ok:
         return AnswerWord.APPLIED, "", state.applied_at
-    return AnswerWord.WAITING, "", state.changed_at
+    return AnswerWord.WAITING, "", (is_answered and state.status_since) or state.changed_at

@@ -118,6 +118,7 @@ def _known(device: Device) -> KnownDevice:
 def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> None:
     """Note that agents are here, each with its device and session ID; an event for those that were not."""
     now, events, replaced = timezone.now(), [], []
+    restarted = []
     devices = _locked({pk for pk, _, _ in sessions})
     configured = set(
         DesiredState.objects.filter(device__in=devices, size_bytes__gt=0).values_list("device", "role")
@@ -131,6 +132,7 @@ def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> None:
             if hello.boot_id == device.former_boot_id:
                 _clone_report(device)
             device.former_boot_id = device.boot_id
+            restarted.append(device_id)
         if is_new_boot or device.status != DeviceStatus.ONLINE:
             data = {"version": hello.version, "boot_id": hello.boot_id, "is_new_boot": is_new_boot}
             before, booted = (each.capabilities.get(KERNEL_BOOT_ID) for each in (device, hello))
@@ -149,6 +151,10 @@ def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> None:
         if any((device_id, role) not in configured for role in hello.held):
             held_roles_note(device_id, hello.held)
     rows_update(devices.values(), _OF_SESSION)
+    # A new process has applied nothing until it says so.
+    DesiredState.objects.filter(device__in=restarted, size_bytes__gt=0, applied_ok=True).update(
+        applied_ok=None
+    )
     _publish(events)
     transaction.on_commit(
         lambda: agents_tell(list(devices), "agent.replaced", sessions=replaced), robust=True
