@@ -142,8 +142,15 @@ def latest_set(rows: Iterable[Sequence[Any]]) -> set[int]:
                 loss_ratio = excluded.loss_ratio, rx_bps = excluded.rx_bps, tx_bps = excluded.tx_bps,
                 peer_rx_bps = excluded.peer_rx_bps, interval_s = excluded.interval_s
             WHERE wan_linklatest.at < excluded.at
-            RETURNING wan_link_id
+            RETURNING wan_link_id, xmax = 0
             """,
             columns,
         )
-        return {pk for (pk,) in cursor.fetchall()}
+        is_inserted = dict(cursor.fetchall())
+        if not any(is_inserted.values()):
+            return set(is_inserted)
+        # A row may have been missing because its link has just been deleted. The commit would then fail.
+        cursor.execute(
+            "DELETE FROM wan_linklatest WHERE wan_link_id NOT IN (SELECT id FROM wan_wanlink) RETURNING wan_link_id"
+        )
+        return set(is_inserted) - {pk for (pk,) in cursor.fetchall()}
