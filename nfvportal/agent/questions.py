@@ -13,7 +13,7 @@ from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.wire import Frame
 from nfvportal.linux.trace_records import Packet, Trace
-from nfvportal.linux.tracer import trace_packet
+from nfvportal.linux.tracer import trace_exchange
 
 logger = logging.getLogger(__name__)
 MAX_WAITING: Final = 16
@@ -66,8 +66,13 @@ class Questions:
             raise InvalidInputError(
                 "question", f"must be {wire.EXPLAIN_PACKET}, {wire.PREVIEW_CHANGE} or {wire.RUN_TOOL}"
             )
-        trace = await asyncio.to_thread(trace_packet, record(Packet)("packet", data))
-        return {"trace": asdict(trace), "facts": self._facts_of(trace)}
+        packet = record(Packet)("packet", data)
+        trace, *replies = await asyncio.to_thread(lambda: list(trace_exchange(packet)))
+        return {
+            "trace": asdict(trace),
+            "facts": self._facts_of(trace),
+            "reply": next(map(asdict, replies), None),
+        }
 
 
 def _answer(frame: Frame, data: Mapping[str, Any] | None = None, error: str | None = None) -> Frame:

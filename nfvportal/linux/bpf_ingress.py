@@ -84,7 +84,7 @@ class _Filters(Netlink):
         answers = self.send([request] if has_qdisc else [qdisc, request])
         if answers[-1]:
             if not has_qdisc and not answers[0]:
-                self._remove_empty_qdisc(interface)
+                self.remove_empty_qdisc(interface)
             reason = os.strerror(answers[0] or answers[-1])
             raise OSError(f"the kernel has no tcx, and refused a tc filter on {name}: {reason}")
         return added
@@ -94,9 +94,9 @@ class _Filters(Netlink):
         present = [one for one in self.of(interface) if one in ours]
         self.send_all([_pack_filter(_DELTFILTER, 0, interface, one) for one in present], ignore=GONE)
         if any(one.name == _NAME_WITH_QDISC for one in present):
-            self._remove_empty_qdisc(interface)
+            self.remove_empty_qdisc(interface)
 
-    def _remove_empty_qdisc(self, interface: int) -> None:
+    def remove_empty_qdisc(self, interface: int) -> None:
         if not self.of(interface) and not self.of(interface, _EGRESS):
             self.send_all([_pack_qdisc(_DELQDISC, 0, interface)], ignore=GONE)
 
@@ -177,6 +177,18 @@ def remove_filters() -> None:
     with _Filters() as filters:
         for interface in filters.interfaces():
             filters.remove(interface, [one for one in filters.of(interface) if one.is_ours])
+
+
+def has_egress_filter(interface: int, handle: int) -> bool:
+    """Whether an interface has an egress filter with our priority and this handle."""
+    with _Filters() as filters:
+        return any((one.handle, one.info) == (handle, _INFO) for one in filters.of(interface, _EGRESS))
+
+
+def remove_empty_qdisc(interface: int) -> None:
+    """Remove an interface's ``clsact`` qdisc, unless it has a filter."""
+    with _Filters() as filters:
+        filters.remove_empty_qdisc(interface)
 
 
 def _pack_qdisc(kind: int, flags: int, interface: int) -> bytes:

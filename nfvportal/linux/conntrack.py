@@ -41,6 +41,7 @@ class Connection(NamedTuple):
     tcp_state: int
     expires_in_s: int
     key: bytes
+    mark: int = 0
 
 
 def connections(mark: int | None = None, family: int = socket.AF_INET) -> Iterator[Connection]:
@@ -59,6 +60,7 @@ def connections(mark: int | None = None, family: int = socket.AF_INET) -> Iterat
                 int.from_bytes(tcp.get(1, b"")),
                 int.from_bytes(found.get(TIMEOUT, b"")),
                 found[ORIGINAL],
+                int.from_bytes(found.get(CONNECTION_MARK, b"")),
             )
 
 

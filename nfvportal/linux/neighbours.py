@@ -46,6 +46,12 @@ class NeighbourTables(Netlink):
                     )
 
 
+def neighbour_macs() -> dict[tuple[str, str], str]:
+    """Return interface and IP address -> MAC address."""
+    with NeighbourTables() as tables:
+        return {(each.interface, each.address): each.mac for each in tables.neighbours()}
+
+
 def make_room_for_neighbours(count: int) -> None:
     """Raise the limits so that about so many neighbours fit in addition to the usual ones; never lower them.
 

@@ -14,8 +14,8 @@ from typing import Any, Final, Protocol
 
 from nfvportal.linux.trace_records import Packet
 
-CT_INVALID, CT_NEW, CT_UNTRACKED = 1, 8, 64
-CT_SNAT, CT_DNAT = 16, 32
+CT_INVALID, CT_ESTABLISHED, CT_NEW, CT_UNTRACKED = 1, 2, 8, 64
+CT_SEEN_REPLY, CT_CONFIRMED, CT_SNAT, CT_DNAT = 2, 8, 16, 32
 _OPERATORS: Final = {
     "&": operator.and_, "|": operator.or_, "^": operator.xor, "<<": operator.lshift, ">>": operator.rshift,
 }  # fmt: skip
@@ -40,6 +40,9 @@ class Host(Protocol):
     def fib(self, state: "PacketState", result: str, flags: Iterable[str]) -> int | str:
         """Return the value of a ``fib`` expression."""
 
+    def sender_mac(self, packet: Packet) -> str:
+        """Return the source MAC address of an arriving packet. Raises ``UnknownError``."""
+
     def is_listening(self, protocol: str, address: str, port: int) -> bool:
         """Whether a socket accepts new connections there."""
 
@@ -61,6 +64,7 @@ class PacketState:
     ct_status: int = 0
     ct_mark: int = 0
     is_intercepted: bool = False
+    is_reply: bool = False  # to ``original``
     translated_at: set[str] = field(default_factory=set)
 
 
@@ -114,6 +118,8 @@ class Expressions:
                 return tuple(map(self.value, body))
             case "map":
                 return self.value(self.lookup(body))
+            case "payload" if (body.get("protocol"), body.get("field")) == ("ether", "saddr"):
+                return self._host.sender_mac(self._state.packet)
             case "payload":
                 return self._header(
                     self._state.packet, body.get("protocol", "raw"), body.get("field", "payload")
@@ -167,10 +173,11 @@ class Expressions:
             }  # fmt: skip
         elif protocol in ("tcp", "udp"):
             self._require(packet.protocol == protocol)
-            fields = ports | {"flags": 2}
+            fields = ports | {"flags": 0x12 if self._state.is_reply else 0x02}
         elif protocol in ("icmp", "icmpv6"):
             self._require(packet.protocol_number == (1 if protocol == "icmp" else 58))
-            fields = {"type": 8 if protocol == "icmp" else 128, "code": 0}
+            request, reply = (8, 0) if protocol == "icmp" else (128, 129)
+            fields = {"type": reply if self._state.is_reply else request, "code": 0}
         elif protocol == "th" and packet.protocol != "icmp":
             fields = ports
         elif protocol in ("arp", "sctp", "dccp", "udplite", "esp", "ah", "comp", "igmp", "gre"):
@@ -197,8 +204,8 @@ class Expressions:
         state, key = self._state, body["key"]
         if key == "state":
             return state.ct_state
-        self._require(state.ct_state == CT_NEW)
-        values = {"status": state.ct_status, "mark": state.ct_mark, "direction": 0}
+        self._require(state.ct_state in (CT_NEW, CT_ESTABLISHED))
+        values = {"status": state.ct_status, "mark": state.ct_mark, "direction": int(state.is_reply)}
         if key in values:
             return values[key]
         if body.get("dir") == "original" and key.endswith(("ip saddr", "ip daddr", "ip6 saddr", "ip6 daddr")):
@@ -221,8 +228,8 @@ def _covers(pattern: Any, value: Any) -> bool:
     if isinstance(value, tuple):
         return all(_covers(*each) for each in zip(pattern["concat"], value, strict=True))
     if isinstance(value, str):
-        if isinstance(pattern, int):  # the index of an interface that does not exist
-            return pattern == 0 and not value
+        if isinstance(pattern, int) or pattern == "0":  # the index of an interface that does not exist
+            return not int(pattern) and not value
         if pattern.endswith("*") and not pattern.endswith("\\*"):
             return value.startswith(pattern[:-1])
         return bool(value == pattern.replace("\\*", "*"))

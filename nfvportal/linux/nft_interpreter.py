@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from nfvportal.linux.nft_expressions import (
     CT_DNAT,
+    CT_ESTABLISHED,
     CT_INVALID,
     CT_NEW,
     CT_SNAT,
@@ -21,7 +22,7 @@ from nfvportal.linux.nft_expressions import (
     PacketState,
     UnknownError,
 )
-from nfvportal.linux.nftables import GUARD_CHAINS, GUARD_TABLES
+from nfvportal.linux.nftables import DIVERSION_CHAINS, GUARD_CHAINS, GUARD_TABLES
 from nfvportal.linux.trace_records import TraceEvent
 
 OWN_TABLES: Final = "nfvportal_"
@@ -75,11 +76,14 @@ class Ruleset:
         chains = [
             chain
             for chain in reversed(self._base_chains)
-            if chain["hook"] == hook
-            and chain["family"] in families
-            and not (chain["family"] == "netdev" and chain["table"].startswith(OWN_TABLES))
+            if chain["hook"] == hook and chain["family"] in families and not _only_diverts(chain)
         ]
         return sorted(chains, key=lambda chain: (_priority(chain), chain["prio"]))
+
+
+def _only_diverts(chain: Json) -> bool:
+    is_diversion = chain["family"] == "netdev" or chain["name"].startswith(DIVERSION_CHAINS)
+    return bool(is_diversion and chain["table"].startswith(OWN_TABLES))
 
 
 def _priority(chain: Json) -> int:
@@ -106,6 +110,8 @@ class Interpreter:
         for chain in self._ruleset.base_chains(hook, state.packet.version):
             if hook == "prerouting" and _priority(chain) > CONNTRACK_PRIORITY:
                 self._track()
+            if _priority(chain) >= NAT_PRIORITIES.get(hook, 0):
+                self._translate_back(hook)
             if chain["type"] == "nat" and (hook in state.translated_at or state.ct_state != CT_NEW):
                 continue
             self._place = policy = TraceEvent("accept", hook, chain["table"], chain["name"])
@@ -120,11 +126,24 @@ class Interpreter:
                 return False
         if hook == "prerouting":
             self._track()
+        self._translate_back(hook)
         return True
+
+    def _translate_back(self, hook: str) -> None:
+        """Give a reply the addresses that its request arrived with."""
+        state, request = self._state, self._state.original
+        if state.is_reply and hook == "prerouting":
+            state.packet = replace(
+                state.packet, destination=request.source, destination_port=request.source_port
+            )
+        elif state.is_reply and hook == "postrouting":
+            state.packet = replace(
+                state.packet, source=request.destination, source_port=request.destination_port
+            )
 
     def _track(self) -> None:
         if self._state.ct_state == CT_INVALID:
-            self._state.ct_state = CT_NEW
+            self._state.ct_state = CT_ESTABLISHED if self._state.is_reply else CT_NEW
 
     def _is_on_device(self, chain: Json) -> bool:
         if "dev" not in chain:  # nft 1.0 does not list it

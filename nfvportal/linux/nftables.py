@@ -13,6 +13,8 @@ from nfvportal.linux.repairs import record_repair
 FAMILIES: Final = {4: "ip", 6: "ip6"}
 # How the names of the guard's tables begin, and those of its chains in other tables.
 GUARD_TABLES, GUARD_CHAINS = "nfvportal_guard_", "guard_"
+# How the names of chains begin that only supervise the diversion by our netdev chains.
+DIVERSION_CHAINS: Final = "diversion_"
 INSTALL_ATTEMPTS: Final = 3
 # The first rules after a boot wait for a dozen kernel modules, on a machine that is starting everything else.
 NFT_TIMEOUT_S: Final = 60.0

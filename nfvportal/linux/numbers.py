@@ -66,6 +66,9 @@ ATTACHMENT_MARK: Final = _one("Attachment points", "mark", 0x4E430001)
 INTERNET_MARKS: Final = _marked_tables("Internet access", 0x4E430002, (1 << 16) - 2)
 SEGMENT_MARK: Final = _one("Attachment points: segments of offloaded UDP", "mark", 0x4E440000)
 PROXY_MARK: Final = _marked_tables("TCP proxy", 0x4E440001, 1)[0]
+DIVERSION_MARKS: Final = _block(
+    "Attachment points: inbound packets, until they are diverted", "mark", 0x4E440100, 256
+)
 TUNNEL_MARKS: Final = _marked_tables("Tunnels", 0x4E450000, 1 << 16)
 # Also the IDs of their nexthop objects.
 SITE_TABLES: Final = _marked_tables("Virtual subnets", 0x4E460000, 1 << 24)
@@ -94,8 +97,8 @@ TUNNEL_FALLBACK_RULE: Final = _one("Tunnels, after the main table", "rule priori
 INTERNET_FALLBACK_RULES: Final = _block("Internet access, after the main table", "rule priority", 33_000, 32)
 
 QDISC_HANDLE: Final = _one("QoS and reservations", "qdisc handle", 0x4E46)
-FILTER_PRIORITY: Final = _one("Attachment points: tc filters without tcx", "filter priority", 1)
-FILTER_HANDLES: Final = _block("Attachment points: tc filters without tcx", "filter handle", 0x4E460000, 16)
+FILTER_PRIORITY: Final = _one("Attachment points: tc filters", "filter priority", 1)
+FILTER_HANDLES: Final = _block("Attachment points: tc filters", "filter handle", 0x4E460000, 16)
 SUBFLOW_LOG_GROUP: Final = _one("Subflow reports", "log group", 20_038)
 PROXY_LOG_GROUP: Final = _one("TCP proxy: delayed handshakes", "log group", 20_039)
 PROXY_HANDLE: Final = _one("TCP proxy: packet priority of delayed handshakes", "qdisc handle", 0x4E44)
@@ -105,6 +108,9 @@ CHAIN_INGRESS: Final = _hook("Attachment points: divert to the chains", "ingress
 QUEUE_INGRESS: Final = _hook("Download queues", "ingress", 400)
 FORWARDER_INGRESS: Final = _hook("Attachment points: the forwarder's own interfaces", "ingress", 500)
 
+DIVERSION_CHECK: Final = _hook(
+    "Attachment points: drop packets that missed the classifier", "prerouting", -500
+)
 FAILOVER_TEST: Final = _hook("Failover tests", "prerouting", -301)
 DEDUPLICATION: Final = _hook("Packet duplication: drop the second copy", "prerouting", -300)
 BLOCK_FROM_LAN: Final = _hook("Attachment points: block networks without their chain", "prerouting", -160)
@@ -159,6 +165,7 @@ BLOCK_TO_LAN: Final = _hook("Attachment points: block networks without their cha
 GUARD_WITNESS: Final = _hook("Guard: mark packets while the attachment point exists", "postrouting", 1_000)
 GUARD_CHECK: Final = _hook("Guard: drop unmarked packets of a fail-closed chain", "postrouting", 1_001)
 GUARD_WITNESS_END: Final = _hook("Guard: clear that mark", "postrouting", 1_002)
+DIVERSION_MARKING: Final = _hook("Attachment points: mark packets to divert", "postrouting", 1_003)
 
 CHAIN_EGRESS: Final = _hook("Attachment points: divert to the chains", "egress", -500)
 QUEUE_EGRESS: Final = _hook("Upload queues", "egress", 400)

@@ -40,6 +40,11 @@ class Packet:
         if (":" in self.source) != (":" in self.destination):
             raise InvalidInputError("destination", "must have the same IP version as the source")
 
+    def reply(self, interface: str = "") -> "Packet":
+        """Return the packet with its ends exchanged."""
+        ports = self.destination_port, self.source_port
+        return Packet(self.destination, self.source, self.protocol, *ports, self.dscp, interface)
+
     @property
     def version(self) -> int:
         """The IP version."""

@@ -9,7 +9,7 @@ import json
 import os
 import socket
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
@@ -17,8 +17,16 @@ from typing import Any, Final
 
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.listeners import listeners
+from nfvportal.linux.neighbours import neighbour_macs
 from nfvportal.linux.netlink import ROUTE_LOCAL, ROUTE_UNICAST, ROUTE_UNREACHABLE, family_of
-from nfvportal.linux.nft_expressions import PacketState, UnknownError
+from nfvportal.linux.nft_expressions import (
+    CT_CONFIRMED,
+    CT_DNAT,
+    CT_SEEN_REPLY,
+    CT_SNAT,
+    PacketState,
+    UnknownError,
+)
 from nfvportal.linux.nft_interpreter import Interpreter, Ruleset
 from nfvportal.linux.nft_state import table_dormancy
 from nfvportal.linux.nftables import nft
@@ -40,13 +48,32 @@ _ROUTE_ERRORS: Final = {
 
 def trace_packet(packet: Packet) -> Trace:
     """Return a packet's path. If it cannot be worked out, the verdict is ``unknown``."""
+    return next(trace_exchange(packet))
+
+
+def trace_exchange(packet: Packet) -> Iterator[Trace]:
+    """Yield a packet's path and, if it is forwarded, that of its reply."""
     try:
         with RouteLookup() as routes:
             host = _Host(routes)
             packet = replace(packet, interface=host.arrival_of(packet))
-            trace = _explore(_read_ruleset(), host, packet)
+            ruleset = _read_ruleset()
+            trace = _explore(ruleset, host, PacketState(packet, packet))
+            yield _completed(trace)
+            if trace.verdict == "forwarded":
+                status = CT_SEEN_REPLY | CT_CONFIRMED
+                status |= CT_SNAT * bool(trace.last("snat")) | CT_DNAT * bool(trace.last("dnat"))
+                packet = trace.leaving.reply(trace.interface)
+                start = PacketState(
+                    trace.packet, packet, ct_status=status, ct_mark=trace.ct_mark, is_reply=True
+                )
+                yield _completed(_explore(ruleset, host, start))
     except (InvalidInputError, OSError, ValueError) as error:
-        return Trace(packet, packet, "unknown", error=str(error)[:500])
+        yield Trace(packet, packet, "unknown", error=str(error)[:500])
+
+
+def _completed(trace: Trace) -> Trace:
+    packet = trace.packet
     events = (*_legacy_tables(packet.version), *trace.events)
     if len(events) > MAX_EVENTS:
         return Trace(packet, packet, "unknown", error=f"the packet meets more than {MAX_EVENTS} rules")
@@ -88,13 +115,13 @@ class _Path:
         return replace(trace, events=tuple(event for event in trace.events if event.kind == "depends"))
 
 
-def _explore(ruleset: Ruleset, host: "_Host", packet: Packet) -> Trace:
+def _explore(ruleset: Ruleset, host: "_Host", start: PacketState) -> Trace:
     """Follow every possible path. Return one that is not dropped, if any, with the rules that decide between them."""
     paths: list[_Path] = []
     pending: list[list[bool]] = [[]]
     while pending and len(paths) < MAX_PATHS:
         given = pending.pop()
-        paths.append(path := _follow(ruleset, host, packet, given))
+        paths.append(path := _follow(ruleset, host, start, given))
         taken = [choice[0] for choice in path.choices]
         pending += ([*taken[:at], True] for at in range(len(given), len(taken)))
     shown = next((path for path in paths if path.trace.verdict != "dropped"), paths[0])
@@ -109,7 +136,7 @@ def _explore(ruleset: Ruleset, host: "_Host", packet: Packet) -> Trace:
     return replace(shown.trace, events=tuple(events))
 
 
-def _follow(ruleset: Ruleset, host: "_Host", packet: Packet, given: list[bool]) -> _Path:
+def _follow(ruleset: Ruleset, host: "_Host", start: PacketState, given: list[bool]) -> _Path:
     """Return the path on which the first undecidable rules apply as ``given``, and later ones do not."""
     choices: list[tuple[bool, int, TraceEvent]] = []
 
@@ -118,7 +145,8 @@ def _follow(ruleset: Ruleset, host: "_Host", packet: Packet, given: list[bool]) 
         choices.append((applies, len(rules.events), event))
         return applies
 
-    state, route, verdict = PacketState(packet, packet), Found(), "dropped"
+    packet = start.packet
+    state, route, verdict = replace(start, translated_at=set()), Found(), "dropped"
     rules = Interpreter(ruleset, host, state, choose)
     has_arrived = rules.passes("ingress") and rules.passes("prerouting")
     mark = state.mark
@@ -225,6 +253,12 @@ class _Host:
         elif (found := self.routes.arriving(replace(packet, interface="lo"), mark)).error:
             found = self.routes.arriving(packet, mark)
         return found.interface if found.kind == ROUTE_UNICAST and only in ("", found.interface) else ""
+
+    def sender_mac(self, packet: Packet) -> str:
+        neighbour = self._reverse(packet).gateway or packet.source
+        if mac := neighbour_macs().get((packet.interface, neighbour)):
+            return mac
+        raise UnknownError(f"the MAC address of {neighbour}")
 
     def is_listening(self, protocol: str, address: str, port: int) -> bool:
         wanted = {

@@ -372,6 +372,10 @@ class AttachmentSpec:
     on_failure: Annotated[str | None, choice("closed", "open"), OMIT] = None
     propagates_link_state: Annotated[bool | None, flag_of, OMIT] = None
     other_ingress: Annotated[tuple[str, ...], items(interface_of, 0, OTHER_INTERFACES_MAX), OMIT] = ()
+    # If all routed networks are inspected: the names of the exceptions.
+    skipped_networks: Annotated[tuple[str, ...] | None, items(text(32, 1), 0, OTHER_INTERFACES_MAX), OMIT] = (
+        None
+    )
     has_standby: Annotated[bool, flag_of, OMIT] = False
     addresses: Annotated[tuple[ChainAddress, ...], addresses_from_json, OMIT] = ()
 

@@ -11,10 +11,12 @@ from apps.chains.agent.classifier.attachment import veths
 from apps.chains.agent.classifier.attachment.checks import machine_check
 from apps.chains.agent.classifier.attachment.kernel import LEASE_S, AttachmentKernel
 from apps.chains.agent.classifier.attachment.link_state import LinkPropagation
-from apps.chains.agent.classifier.attachment.spec import Attachment, parse_attachment
+from apps.chains.agent.classifier.attachment.spec import Attachment, parse_attachment, with_routed_ports
+from apps.chains.agent.classifier.connections import open_connections
 from apps.chains.agent.classifier.offload.leftovers import remove_leftovers
 from apps.chains.agent.shared.forwarder_role import LINGER_S, PlaneRole
 from apps.chains.engine.plane.compile import CLASSIFIER
+from nfvportal.agent.ports import ports_of
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.agent.standby import election_of
 from nfvportal.lib.errors import InvalidInputError
@@ -38,6 +40,10 @@ class Classifier(PlaneRole):
     def __init__(self, context: RoleContext) -> None:
         self._kernel = AttachmentKernel(context.state_dir / "attachment.json")
         self._attachment: Attachment | None = None
+        self._ports = ports_of(context)
+        # The portal's spec; the same with the routed ports; and the last of those that was accepted.
+        self._given: Mapping[str, Any] = {}
+        self._adapted: Mapping[str, Any] = {}
         self._wanted: Mapping[str, Any] = {}
         # Name, index and MTU of the interfaces that the forwarder has open; empty while it is parked.
         self._bound: list[tuple[str, int, int]] | None = None
@@ -73,6 +79,22 @@ class Classifier(PlaneRole):
             InvalidInputError: a field breaks its limit, or an interface, program or privilege is missing.
             TimeoutError: the forwarder did not respond.
         """
+        self._given = spec
+        self._ports.watchers["classifier"] = self._follow_ports
+        await self._apply_given()
+
+    async def _follow_ports(self) -> None:
+        try:
+            if with_routed_ports(self._given, self._ports.routed) != self._adapted:
+                await self._apply_given()
+            elif self._attachment != parse_attachment(self._adapted) and self._bound:
+                async with self._lock:  # the portal's own spec is being applied
+                    return
+        except (InvalidInputError, OSError) as error:
+            logger.warning("could not follow the routed ports: %s", error)
+
+    async def _apply_given(self) -> None:
+        spec = self._adapted = with_routed_ports(self._given, self._ports.routed)
         attachment = parse_attachment(spec)
         async with self._lock:
             # A deployment waits only for the active machine, so the other one must fail closed by itself.
@@ -123,10 +145,18 @@ class Classifier(PlaneRole):
             "rules": spec.get("rules") or [],
             "return_rules": spec.get("return_rules") or [],
             "active": self._report.get("active", {}),
+            "tracks_replies": True,
         }
+
+    async def preview(self, spec: Mapping[str, Any]) -> Mapping[str, object]:
+        """Return the open connections, which the portal tries on a plan."""
+        if self._attachment is None or not self._attachment.is_routed:
+            raise InvalidInputError("", "a transparent attachment point does not list connections")
+        return await asyncio.to_thread(open_connections, self._attachment.lans)
 
     async def withdraw(self) -> None:
         """Restore the machine, also from what an earlier run of the agent installed."""
+        self._ports.watchers.pop("classifier", None)
         async with self._lock:
             await self._tasks_end()
             self._propagation_end()
@@ -246,7 +276,7 @@ class Classifier(PlaneRole):
             await asyncio.to_thread(self._kernel.install, attachment)
         finally:
             await self._hand_over(attachment)
-        self._error = "; ".join(self._kernel.unattached) if attachment.others else ""
+        self._error = "; ".join(self._kernel.problems)
 
     def _election_follow(self, attachment: Attachment) -> bool:
         """Return whether this machine has become active or idle."""

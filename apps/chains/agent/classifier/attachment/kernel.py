@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from apps.chains.agent.classifier.attachment import rules, veths
 from apps.chains.agent.classifier.attachment.checks import interfaces_check
+from apps.chains.agent.classifier.attachment.egress_filters import EgressFilters
 from apps.chains.agent.classifier.attachment.programs import reported, run
 from apps.chains.agent.classifier.attachment.public_addresses import public_addresses_ensure
 from apps.chains.agent.classifier.attachment.spec import Attachment
@@ -20,11 +21,15 @@ from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.guard import Guard
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.netlink import Link, Netlink
+from nfvportal.linux.nft_state import named_counters
 from nfvportal.linux.nftables import NftTable, has_table
 from nfvportal.linux.syscalls import offloads_on
+from nfvportal.linux.sysctls import read_sysctl
 
 # The forwarder reports once a second. One late report must not open the bypass.
 LEASE_S: Final = 2.5
+# Longer than the delay of the alarm.
+MISSED_REPORTED_S: Final = 120.0
 
 
 class AttachmentKernel:
@@ -36,14 +41,16 @@ class AttachmentKernel:
     Attributes:
         lease_until_s: monotonic time until which the forwarder counts as working.
         is_bypass_armed: whether the fail-open rules were in the kernel at the last check.
-        unattached: why some of the further LAN interfaces were left out then.
         is_active: as in ``nfvportal.agent.standby.Election``.
     """
 
     def __init__(self, record_path: Path) -> None:
         self.lease_until_s = 0.0
         self.is_bypass_armed = False
-        self.unattached: list[str] = []
+        self._problems: list[str] = []
+        self._filters = EgressFilters(record_path.parent)
+        self._counter = self._missed_count = 0
+        self._missed_until_s = 0.0
         self.is_active: bool | None = True
         self._path = record_path
         # The thread of a cancelled renewal goes on, and must not overtake the write that ends the lease.
@@ -58,6 +65,15 @@ class AttachmentKernel:
         """Whether this or an earlier run of the agent has installed an attachment point."""
         return self._path.exists()
 
+    @property
+    def problems(self) -> list[str]:
+        """What did not work at the last ``install``, although the rest did."""
+        missed = (
+            f"dropped {self._missed_count} packets that had missed the classifier: remove your own tc or netdev "
+            "rules that redirect or mark packets on its LAN interfaces"
+        )
+        return self._problems + [missed] * (time.monotonic() < self._missed_until_s)
+
     def install(self, attachment: Attachment) -> None:
         """Add or repair what an attachment point needs. Changes nothing when all is in place."""
         with contextlib.closing(Netlink()) as netlink:
@@ -65,11 +81,14 @@ class AttachmentKernel:
                 interfaces_check(netlink, attachment)
                 links = {name: _link(netlink, name) for name in attachment.interfaces}
                 self._record_extend(attachment, links)
+                self._problems, unfiltered = [], list[str]()
                 if attachment.is_routed:
                     others = self._others(netlink, attachment)
                     veths.splice_ensure(netlink, links[attachment.lan], list(others.values()))
                     links |= others | {name: _link(netlink, name) for name in veths.SPLICE}
-                self._tables_ensure(attachment, links)
+                    unfiltered = self._filters_ensure(netlink, attachment, links)
+                    self._count_missed()
+                self._tables_ensure(attachment, links, unfiltered)
             except (InvalidInputError, OSError):
                 self.is_bypass_armed = False
                 raise
@@ -93,8 +112,21 @@ class AttachmentKernel:
         """Return the further LAN interfaces that can be attached. One that is missing must not stop the rest."""
         links = {name: netlink.link(name) for name in attachment.others}
         problems = {name: unfitness(name, link) for name, link in links.items()}
-        self.unattached = [each for each in problems.values() if each]
+        self._problems += [each for each in problems.values() if each]
         return {name: link for name, link in links.items() if link and not problems[name]}
+
+    def _filters_ensure(self, netlink: Netlink, attachment: Attachment, links: dict[str, Link]) -> list[str]:
+        """Return the interfaces whose filter is missing, if this machine has an IFB device."""
+        lans = (links[name] for name in attachment.lans if name in links)
+        failed = self._filters.ensure(lans, links[veths.LAN_END])
+        self._problems += failed.values()
+        return list(failed) if failed and any(each.kind == "ifb" for each in netlink.links().values()) else []
+
+    def _count_missed(self) -> None:
+        before, self._counter = self._counter, named_counters(rules.TABLE)[rules.MISSED_COUNTER]
+        if self._source and self._counter > before:
+            self._missed_count += self._counter - before
+            self._missed_until_s = time.monotonic() + MISSED_REPORTED_S
 
     def prune(self, attachment: Attachment | None) -> None:
         """Remove what earlier attachment points needed and this one does not; with ``None``, everything."""
@@ -111,6 +143,7 @@ class AttachmentKernel:
         if not (attachment and attachment.public_addresses):
             public_addresses_ensure(None)
         with contextlib.closing(Netlink()) as netlink:
+            self._filters.prune(netlink, attachment.lans if attachment and attachment.is_routed else ())
             if not (attachment and attachment.is_routed):
                 veths.pairs_delete(netlink, *veths.SPLICE)
             for name in record["was_promiscuous"].keys() - (attachment.promiscuous if attachment else ()):
@@ -158,9 +191,11 @@ class AttachmentKernel:
         if record != self._record() or not self.is_in_use:
             replace_json(self._path, record)
 
-    def _tables_ensure(self, attachment: Attachment, links: dict[str, Link]) -> None:
+    def _tables_ensure(self, attachment: Attachment, links: dict[str, Link], unfiltered: list[str]) -> None:
         """Replace the tables in one transaction if they differ; rules refer to interfaces by index."""
-        tables = rules.tables_of(attachment, {name: link.mac for name, link in links.items()})
+        bridged = [name for name, link in links.items() if link.kind == "bridge" and _filters_bridges()]
+        macs = {name: link.mac for name, link in links.items()}
+        tables = rules.tables_of(attachment, macs, unfiltered=unfiltered, bridged=bridged)
         source = (tables, [link.index for link in links.values()])
         if not tables or (source == self._source and self._table.is_intact()):
             return
@@ -171,6 +206,12 @@ class AttachmentKernel:
                 self._table.install(tables["netdev"])
             self._table.install("".join(tables.values()) + lease)
         self._source = source
+        # A packet that was between two hooks during the replacement is no fault.
+        self._counter = named_counters(rules.TABLE)[rules.MISSED_COUNTER]
+
+
+def _filters_bridges() -> bool:
+    return any(read_sysctl(f"net/bridge/bridge-nf-call-{each}") == "1" for each in ("iptables", "ip6tables"))
 
 
 def _link(netlink: Netlink, name: str) -> Link:

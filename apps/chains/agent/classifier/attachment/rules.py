@@ -4,7 +4,7 @@ Fail-open depends on a *lease*: set elements with a timeout, which the agent ren
 kernel lets them expire on its own, so the bypass needs no process to be alive. Needs Linux 5.17 for the egress hook.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from apps.chains.agent.classifier.attachment.spec import Attachment
@@ -17,7 +17,7 @@ from apps.chains.agent.classifier.attachment.veths import (
     label_of,
 )
 from nfvportal.agent.guard import unwitnessed_drop, witness_chains
-from nfvportal.linux.nftables import chain, quoted
+from nfvportal.linux.nftables import DIVERSION_CHAINS, chain, quoted
 from nfvportal.linux.numbers import (
     ANTI_SPOOFING,
     ATTACHMENT_MARK,
@@ -25,30 +25,49 @@ from nfvportal.linux.numbers import (
     BLOCK_TO_LAN,
     CHAIN_EGRESS,
     CHAIN_INGRESS,
+    DIVERSION_CHECK,
+    DIVERSION_MARKING,
+    DIVERSION_MARKS,
     FORWARDER_INGRESS,
 )
 
 TABLE: Final = "nfvportal_attachment"
 BLOCK_TABLE: Final = "nfvportal_attachment_block"
-# On a frame between two of our hooks: do not divert it again. It is cleared before other rules see the frame.
+# On a frame between two of our hooks: it has passed the classifier. It is cleared before other IP rules see it.
 MARK: Final = f"{ATTACHMENT_MARK:#x}"
+# The first of ``DIVERSION_MARKS`` is for a packet's second attempt. The others name its interface.
+_RETRIED: Final = f"{DIVERSION_MARKS[0]:#x}"
+_IS_INBOUND: Final = f"meta mark {_RETRIED}-{DIVERSION_MARKS[-1]:#x}"
+MISSED_COUNTER: Final = "missed_classifier"
+_DROP_MISSED: Final = f'counter name "{MISSED_COUNTER}" drop'
 _NOT_FORWARDED: Final = "{ local, broadcast, multicast, anycast }"
 _NOT_ATTACHED: Final = "the fail-closed chain is not attached"
 _DESTINATION_MAC, _SOURCE_MAC = "@ll,0,48", "@ll,48,48"
 _TAGS: Final = "{ 0x8100, 0x88a8 }"
 
 
-def tables_of(attachment: Attachment, macs: Mapping[str, str]) -> dict[str, str]:
+def tables_of(
+    attachment: Attachment,
+    macs: Mapping[str, str],
+    *,
+    unfiltered: Collection[str] = (),
+    bridged: Collection[str] = (),
+) -> dict[str, str]:
     """Return the table of each family that an attachment point needs, without a lease.
 
     Args:
         macs: of the interfaces in ``attachment.wire``, and of those in ``attachment.others`` that can be attached.
+        unfiltered: the LAN interfaces that need one of ``egress_filters``, and lack it.
+        bridged: those whose packets pass prerouting before the diversion, as with ``br_netfilter``.
     """
     lease = ["set lease { type ifname; flags timeout; }"] if attachment.fails_open else []
     if attachment.is_routed:
         # A flush removes tables one by one, oldest first. The guard must lose its witness before the diversion ends.
         bodies = {
-            "inet": [_against_spoofing(attachment.lans)],
+            "inet": [
+                _against_spoofing(attachment.lans),
+                *_supervision(attachment, macs, unfiltered, bridged),
+            ],
             "netdev": [*lease, *_routed(attachment, macs)],
         }
         unattached = [name for name in attachment.others if name not in macs]
@@ -99,6 +118,34 @@ def lease_of(attachment: Attachment, duration_s: float) -> str:
     return f"{flush}add element netdev {TABLE} lease {{ {elements} }}\n"
 
 
+def _inbound_marks(attachment: Attachment, macs: Mapping[str, str]) -> dict[str, str]:
+    return {lan: f"{DIVERSION_MARKS[at]:#x}" for at, lan in enumerate(attachment.lans, 1) if lan in macs}
+
+
+def _supervision(
+    attachment: Attachment, macs: Mapping[str, str], unfiltered: Collection[str], bridged: Collection[str]
+) -> Iterator[str]:
+    """Yield what drops and counts the packets that have escaped ``_diversion``, whatever the reason."""
+    marks = _inbound_marks(attachment, macs)
+    checked = marks.keys() - bridged if attachment.is_guarded else ()
+    yield f"counter {MISSED_COUNTER} {{\n}}"
+    yield chain(
+        f"{DIVERSION_CHAINS}check",
+        DIVERSION_CHECK,
+        f"meta mark {MARK} meta mark set 0 accept",
+        f'iifname "{LAN_END}" {_DROP_MISSED}',
+        f"iifname != {quoted(checked)} accept" if checked else "",
+        "ip6 daddr fe80::/10 accept",
+        f"meta pkttype host fib daddr type != {_NOT_FORWARDED} {_DROP_MISSED}" if checked else "",
+    )
+    actions = {
+        lan: _DROP_MISSED if lan in unfiltered and attachment.is_guarded else f"meta mark set {mark} accept"
+        for lan, mark in marks.items()
+    }
+    marking = (f"{match} {action}" for lan, action in actions.items() for match in _to_hosts([lan]))
+    yield chain(f"{DIVERSION_CHAINS}marking", DIVERSION_MARKING, *marking)
+
+
 def _routed(attachment: Attachment, macs: Mapping[str, str]) -> Iterator[str]:
     others = [name for name in attachment.others if name in macs]
     for lan in (attachment.lan, *others):
@@ -110,6 +157,12 @@ def _routed(attachment: Attachment, macs: Mapping[str, str]) -> Iterator[str]:
     yield chain(
         "chain_to_lan",
         CHAIN_INGRESS.on(LAN_END),
+        # From ``egress_filters``. What they catch twice goes on to be dropped.
+        *(
+            f'meta mark {mark} meta mark set {_RETRIED} fwd to "{lan}"'
+            for lan, mark in _inbound_marks(attachment, macs).items()
+        ),
+        f"{_IS_INBOUND} accept",
         *(f"{_SOURCE_MAC} {label_of(name):#x} {exits[name]}" for name in others),
         # Replies to a NAT's public address all enter by the first interface.
         *(f'fib daddr oifname "{name}" {exits[name]}' for name in others if attachment.public_addresses),
@@ -135,7 +188,7 @@ def _diversion(attachment: Attachment, lan: str) -> Iterator[str]:
         CHAIN_INGRESS.on(lan),
         # A frame of a network that has just been detached must not get into this one's zone.
         "" if label else f"meta mark {MARK} @ll,0,24 {LABEL_PREFIX:#x} drop",
-        f"meta mark {MARK} meta mark set 0 meta pkttype set host accept",
+        f"meta mark {MARK} meta pkttype set host accept",
         "iifname != @lease accept" if attachment.fails_open else "",
         f'arp operation reply arp daddr ip {{ {public} }} fwd to "{LAN_END}"' if public else "",
         "meta pkttype != host accept",
@@ -151,6 +204,7 @@ def _diversion(attachment: Attachment, lan: str) -> Iterator[str]:
         f"to_lan{suffix}",
         CHAIN_EGRESS.on(lan),
         f"meta mark {MARK} meta mark set 0 accept",
+        f"{_IS_INBOUND} meta mark set 0",
         "oifname != @lease accept" if attachment.fails_open else "",
         other_vlans,
         # Even from the machine itself: its ICMP errors about translated packets must be translated back.

@@ -1,11 +1,12 @@
 """The fields of the classifier's spec that describe its attachment point."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any, Final
 
 from apps.chains.formats.device_spec import AttachmentSpec
+from nfvportal.agent.ports import RoutedPort
 from nfvportal.inputs.config_text import interface_of
 from nfvportal.inputs.records import read_record
 from nfvportal.lib.checks import list_of
@@ -107,6 +108,24 @@ def parse_attachment(spec: Mapping[str, Any]) -> Attachment | None:
         others=tuple(sorted(set(point.other_ingress) - {lan})),
         has_standby=point.has_standby,
     )
+
+
+def with_routed_ports(spec: Mapping[str, Any], routed: Collection[RoutedPort]) -> Mapping[str, Any]:
+    """Return a spec that bridges no routed port and, if it inspects all networks, lacks none of these.
+
+    Raises:
+        InvalidInputError: a field breaks its limit.
+    """
+    if not routed:
+        return spec
+    point = read_record(AttachmentSpec, "", spec)
+    if point.mode != "routed" and any(each.interface in (point.ingress, point.egress) for each in routed):
+        return {**spec, "mode": "routed"}
+    if point.skipped_networks is None:
+        return spec
+    covered = {each.interface for each in routed if each.network not in ("", *point.skipped_networks)}
+    missing = sorted(covered - {point.ingress, *point.other_ingress})
+    return {**spec, "other_ingress": [*point.other_ingress, *missing]} if missing else spec
 
 
 def _texts(addresses: Iterable[bytes]) -> tuple[str, ...]:
