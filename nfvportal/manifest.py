@@ -42,6 +42,7 @@ PATH_FIELDS = {
     "interface": Field("string", "The outgoing interface, or empty."),
     "error": Field("string", "Why the verdict is unknown; else empty."),
     "steps": Field("object", "The steps, in the packet's order.", fields=STEP_FIELDS, is_list=True),
+    "reply_steps": Field("object", "Those of its reply, if it passes.", fields=STEP_FIELDS, is_list=True),
 }
 
 EXPLAIN_PACKET = Query(

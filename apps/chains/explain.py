@@ -15,11 +15,13 @@ from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import FIVE_TUPLE, Field
 from apps.chains.engine.nfs.firewall import Firewall
 from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, read_match
+from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets import packet as frames
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
-from apps.chains.engine.plane.return_path import direction_of, functions_back
+from apps.chains.engine.packets.protocols import ACK, ECHO_REPLY_6
+from apps.chains.engine.plane.return_path import direction_of, functions_back, opposite_of
 from apps.chains.mapping import planned_chain
 from apps.chains.models import AttachmentPoint, Deployment, ManagedChain, NfType
 from apps.chains.specs import CLASSIFIER_ROLE
@@ -79,24 +81,40 @@ def _classify(known: Explanation, facts: Facts, packet: Packet, *, is_to_lan: bo
         return only("The classifier is down and fails open: traffic bypasses the chains.")
     if not facts.get("is_running"):
         return only("The classifier is down and fails closed.", "drop")
-    key = "return_rules" if is_to_lan else "rules"
-    rules = [object_of(key, row) for row in list_of(key, facts.get(key), 0, MAX_RULES)]
-    found = Inspection((), packet)
+    found, functions = Inspection((), packet), dict[tuple[int, str], NetworkFunction]()
     for is_stacked in (True, False) if is_to_lan else (False, True):
-        path = _path_of([row for row in rules if bool(row.get("is_stacked")) == is_stacked], found.packet)
-        if epoch := object_of("active", facts.get("active")).get(str(path)):
-            for each in _run_chain(known, path, whole_of("active", epoch, 1, 2**31 - 1), found.packet):
-                found = Inspection(
-                    [*found.steps, *each.steps], each.packet, found.is_certain and each.is_certain
-                )
-                if each.steps[-1].verdict == "drop":
-                    return found
-    return found if found.steps else only("No chain matches this packet.")
+        path = _path_of(_rules(facts, is_stacked=is_stacked, is_to_lan=is_to_lan), found.packet)
+        for each in _run_chain(known, path, found.packet, functions):
+            is_certain = found.is_certain and each.is_certain
+            found = replace(
+                found, steps=[*found.steps, *each.steps], packet=each.packet, is_certain=is_certain
+            )
+            if each.steps[-1].verdict == "drop":
+                return found
+        reply = found.packet.reply()
+        back = _path_of(_rules(facts, is_stacked=is_stacked, is_to_lan=not is_to_lan), reply)
+        if path and back and facts.get("tracks_replies") and not is_stacked:
+            back = opposite_of(path)
+        steps = [
+            step for each in _run_chain(known, back, reply, functions, is_reply=True) for step in each.steps
+        ]
+        found = replace(found, reply_steps=[*steps, *found.reply_steps])
+    return replace(
+        found,
+        steps=found.steps or only("No chain matches this packet.").steps,
+        reply_steps=found.reply_steps or only("The reply takes no chain.").steps,
+    )
+
+
+def _rules(facts: Facts, *, is_stacked: bool, is_to_lan: bool) -> list[Facts]:
+    key = "return_rules" if is_to_lan else "rules"
+    rules = (object_of(key, row) for row in list_of(key, facts.get(key), 0, MAX_RULES))
+    return [row for row in rules if bool(row.get("is_stacked")) == is_stacked]
 
 
 def _path_of(rules: list[Facts], packet: Packet) -> int:
     """Return the path of the first rule that matches; 0 for none."""
-    frame = _frame_of(packet)
+    frame = frame_of(packet)
     for row in () if frame.is_for_neighbours else rules:
         match = read_match(Settings(row.get("match", {}), "match", MATCH_FIELDS))
         if match.has(frame.ip_version, frame.flow_key(), frame.has_ports):
@@ -104,8 +122,21 @@ def _path_of(rules: list[Facts], packet: Packet) -> int:
     return 0
 
 
-def _run_chain(known: Explanation, path: int, epoch: int, packet: Packet) -> Iterator[Inspection]:
-    """Yield the chain's step, and then that of each NF. Parallel NFs act as they would in sequence."""
+def _run_chain(
+    known: Explanation,
+    path: int,
+    packet: Packet,
+    functions: dict[tuple[int, str], NetworkFunction],
+    *,
+    is_reply: bool = False,
+) -> Iterator[Inspection]:
+    """Yield the chain's step, and then that of each NF. Parallel NFs act as they would in sequence.
+
+    ``functions`` keeps the NFs, so that a reply meets the state that its request has left.
+    """
+    active = object_of("active", known.facts[CLASSIFIER_ROLE].get("active"))
+    if not (epoch := whole_of("active", active.get(str(path)) or 0, 0, 2**31 - 1)):
+        return
     number, is_return = direction_of(path)
     classifier = known.device.principal(CLASSIFIER_ROLE)
     rows = Deployment.objects.filter(chain__path=number, epoch=epoch, device_ids__classifier=classifier.pk)
@@ -122,17 +153,20 @@ def _run_chain(known: Explanation, path: int, epoch: int, packet: Packet) -> Ite
     implementations = dict(NfType.objects.values_list("slug", "implementation"))
     for nf in [chain.nfs[at] for at in functions_back(chain)] if is_return else chain.nfs:
         implementation = implementations.get(nf.type, "")
-        found = (
-            _run_nf(nf, implementation, packet, shows_rule=not known.is_restricted)
-            if implementation in HEADER_ONLY
-            else _estimate(nf, packet)
-        )
+        if implementation in HEADER_ONLY:
+            function = functions.setdefault((number, nf.name), make_nf(implementation, nf.params))
+            found = _run_nf(nf, function, packet, is_reply=is_reply, shows_rule=not known.is_restricted)
+        else:
+            found = _estimate(nf, packet)
         yield replace(found, steps=[replace(step, url=url) for step in found.steps])
         packet = found.packet
 
 
-def _run_nf(nf: NfInstance, implementation: str, packet: Packet, *, shows_rule: bool) -> Inspection:
-    function, frame = make_nf(implementation, nf.params), _frame_of(packet)
+def _run_nf(
+    nf: NfInstance, function: NetworkFunction, packet: Packet, *, is_reply: bool, shows_rule: bool
+) -> Inspection:
+    frame = frame_of(packet, is_reply=is_reply)
+    function.counters.clear()
     passes, rule = function.process(frame, 0), ""
     if shows_rule and isinstance(function, Firewall):
         rule = next((f" ({each.name})" for each in function.rules if function.counters[each.name]), "")
@@ -169,11 +203,13 @@ def _title(nf: NfInstance) -> str:
     return f"The function {nf.name}" + ("" if nf.name == nf.type else f" ({nf.type})")
 
 
-def _frame_of(packet: Packet) -> frames.Packet:
+def frame_of(packet: Packet, *, is_reply: bool = False) -> frames.Packet:
+    """Return the frame that opens a connection, or the one that answers it."""
     source, destination = (ip_address(end).packed for end in (packet.source, packet.destination))
     parts = FrameParts(
         source, destination, packet.protocol_number, b"", packet.source_port or 1, packet.destination_port,
-        tos=packet.dscp << 2, tcp_flags=_SYN,
+        tos=packet.dscp << 2, tcp_flags=_SYN | ACK * is_reply,
+        icmp=(ECHO_REPLY_6 if packet.version == 6 else 0, 0) if is_reply else None,
     )  # fmt: skip
     return frames.parse(build_frame(parts))
 

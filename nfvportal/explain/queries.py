@@ -84,14 +84,20 @@ def _answer(question: Question, asked: Packet) -> Explanation:
         for role, each in object_of("facts", data.get("facts")).items()
         if role in question.device.all_roles
     }
-    return Explanation(question.device, asked, roles, record(Trace)("trace", data.get("trace")), facts)
+    reply = record(Trace)("reply", data["reply"]) if data.get("reply") else None
+    return Explanation(
+        question.device, asked, roles, record(Trace)("trace", data.get("trace")), facts, reply=reply
+    )
 
 
 def _entry(question: Question, packet: Packet, *, is_restricted: bool) -> dict[str, Any]:
     name, verdict, interface, error = question.device.name, "unknown", "", ""
     steps: Sequence[Step] = ()
+    back: list[Step] = []
     try:
-        verdict, interface, steps = _path(replace(_answer(question, packet), is_restricted=is_restricted))
+        verdict, interface, steps = _path(
+            replace(_answer(question, packet), is_restricted=is_restricted), back
+        )
     except NoAnswerError as failure:
         error = str(failure)
     except InvalidInputError as failure:
@@ -100,13 +106,29 @@ def _entry(question: Question, packet: Packet, *, is_restricted: bool) -> dict[s
         # An explanation that lacks an app's stage could be wrong, so there is none.
         logger.exception("could not explain a packet on %s", name)
         error = f"The answer of {name} could not be evaluated. See the portal's log."
+    if verdict in ("dropped", "unknown", "local"):
+        back = []
+    del back[next((at + 1 for at, step in enumerate(back) if step.verdict == "drop"), len(back)) :]
+    return {
+        "device": name,
+        "verdict": verdict,
+        "interface": interface,
+        "error": error,
+        "steps": _rows(steps),
+        "reply_steps": _rows(back),
+    }
+
+
+def _rows(steps: Sequence[Step]) -> list[dict[str, str]]:
     fields = ("stage", "verdict", "kind", "subject", "message", "url")
-    rows = [{field: getattr(step, field) for field in fields} for step in steps]
-    return {"device": name, "verdict": verdict, "interface": interface, "error": error, "steps": rows}
+    return [{field: getattr(step, field) for field in fields} for step in steps]
 
 
-def _path(known: Explanation) -> tuple[str, str, list[Step]]:
-    """Return verdict, outgoing interface and steps: inspection before the kernel, the kernel, inspection after it."""
+def _path(known: Explanation, back: list[Step]) -> tuple[str, str, list[Step]]:
+    """Return verdict, outgoing interface and steps: inspection before the kernel, the kernel, inspection after it.
+
+    ``back`` receives the steps of the reply, which passes the same places in reverse.
+    """
     is_given, is_certain = bool(known.asked.interface), True
     steps = [arrival_step(known.trace.packet, is_given=is_given)]
     for function in registry().explain_inspections:
@@ -114,22 +136,37 @@ def _path(known: Explanation) -> tuple[str, str, list[Step]]:
         if found is None:
             continue
         steps, is_certain = [*steps, *found.steps], is_certain and found.is_certain
+        back[:0] = found.reply_steps
         if found.exit:
             steps[0] = arrival_step(found.packet, is_given=is_given)
         if found.exit or _has(steps, "drop"):
             return _result("forwarded", found.exit, steps, is_certain=is_certain)
         if found.packet != known.trace.packet:
             again = _answer(_ask(known.device, found.packet), known.asked)
-            known = replace(known, trace=again.trace, facts=again.facts)
+            known = replace(known, trace=again.trace, facts=again.facts, reply=again.reply)
     trace = known.trace
     if trace.verdict == "unknown":
         raise NoAnswerError(f"{known.device.name} cannot trace this packet: {trace.error}.")
     inside = _app_steps(known)
     steps, is_certain = [*steps, *inside], is_certain and not _has(inside, "depends")
     if trace.verdict == "forwarded":
+        back[:0] = _reply_steps(known.reply)
         for found in _inspections_after(known):
+            back[:0] = found.reply_steps
             steps, is_certain = [*steps, *found.steps], is_certain and found.is_certain
     return _result(trace.verdict, trace.interface, steps, is_certain=is_certain)
+
+
+def _reply_steps(reply: Trace | None) -> list[Step]:
+    if reply is None or reply.verdict == "unknown":
+        cause = reply.error if reply else "the agent is too old"
+        return [Step("arrival", "interface", "", f"Cannot trace the reply: {cause}.", "depends")]
+    translations = [
+        Step("translation", "nat", address, f"The {end} becomes {address} again.")
+        for end in ("destination", "source")
+        if (address := getattr(reply.leaving, end)) != getattr(reply.packet, end)
+    ]
+    return [arrival_step(reply.packet, is_given=True), *translations, *kernel_steps(reply)]
 
 
 def _app_steps(known: Explanation) -> list[Step]:

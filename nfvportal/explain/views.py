@@ -82,5 +82,11 @@ def _shown(entry: dict[str, Any], device: Device | None) -> dict[str, Any]:
         "url": device.get_absolute_url() if device else "",
         "state": STATES.get(verdict, "up"),
         "summary": entry["error"] or cause or SUMMARIES.get(verdict, f"Leaves by {entry['interface']}."),
-        "steps": [{**step, "state": STATES.get(step["verdict"], "up")} for step in entry["steps"]],
+        "reply_drop": next(
+            (step["message"] for step in entry["reply_steps"] if step["verdict"] == "drop"), ""
+        ),
+        **{
+            name: [{**step, "state": STATES.get(step["verdict"], "up")} for step in entry[name]]
+            for name in ("steps", "reply_steps")
+        },
     }

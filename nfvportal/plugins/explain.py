@@ -46,6 +46,7 @@ class Explanation:
         facts: role -> what its ``explain`` method returned. It comes from the device, so check it.
         steps: those of the core and of the apps before this one.
         is_restricted: whether the user is restricted to some sites.
+        reply: the path of the reply to a forwarded packet; older agents have none.
     """
 
     device: Any
@@ -55,6 +56,7 @@ class Explanation:
     facts: Mapping[str, Mapping[str, Any]]
     steps: Sequence[Step] = ()
     is_restricted: bool = False
+    reply: Trace | None = None
 
     def position_of(self, *kinds: str) -> int:
         """Return the index of the trace's last event of these kinds; without one, that of its last event."""
@@ -70,9 +72,11 @@ class Inspection:
         packet: as it comes out.
         is_certain: ``False`` if its headers may have been rewritten in an unknown way.
         exit: the interface by which it leaves without entering the kernel at all; ``packet`` then names its arrival.
+        reply_steps: what happens to its reply at the same place.
     """
 
     steps: Sequence[Step]
     packet: Packet
     is_certain: bool = True
     exit: str = ""
+    reply_steps: Sequence[Step] = ()
