@@ -21,6 +21,7 @@ class Slices(Section):
     serializer = SliceSerializer
     reads, writes = Role.VIEWER, Role.OPERATOR
     site_paths = ("source", "destination")
+    address_fields = ("matches",)
     editor = "/slices/add/"
     loses = "monthly report"
 

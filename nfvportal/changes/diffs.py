@@ -1,5 +1,6 @@
 """Change records as people read them: only what differs, with the labels and units of the forms."""
 
+from collections.abc import Iterator
 from difflib import SequenceMatcher
 from functools import cache
 from typing import Any, Final, NamedTuple
@@ -73,10 +74,19 @@ def value_text(section: Section, name: str, value: Any) -> str:
 
 
 def _texts(section: Section, name: str, value: Any) -> list[str]:
-    return [
-        value_text(section, name, each) or "(empty)"
-        for each in (value if isinstance(value, list) else [value])
-    ]
+    items = value if isinstance(value, list) else [value]
+    if all(isinstance(each, dict) and "name" in each and "params" in each for each in items):
+        return [line for each in items for line in _setting_lines(section, each)]
+    return [value_text(section, name, each) or "(empty)" for each in items]
+
+
+def _setting_lines(section: Section, item: dict[str, Any]) -> Iterator[str]:
+    """Yield a line for each setting of a named item and for each of its rules, so that a diff has only what differs."""
+    own = {key: value for key, value in item.items() if key not in ("name", "params") and value}
+    for key, value in (*sorted(own.items()), *sorted(item["params"].items())):
+        for each in value if isinstance(value, list) else [value]:
+            shown = dict(sorted(each.items())) if isinstance(each, dict) else each
+            yield f"{item['name']}, {key}: {value_text(section, key, shown)}"
 
 
 def _list_changes(old: list[str], new: list[str]) -> tuple[list[str], list[str]]:

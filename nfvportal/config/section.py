@@ -96,6 +96,8 @@ class Section:
         effects: the dotted name of ``(records) -> functions that return a SitePanel``, for the preview of a change.
             It sees the changed database. The functions run after the rollback, so they may wait for devices.
         effect_fields: the fields that have such effects; by default, all.
+        address_fields: the fields that may hold addresses of a LAN network, at any depth.
+        has_local_addresses: whether those are always of the object's own site.
     """
 
     serializer: ClassVar[type[serializers.Serializer[Any]]]
@@ -129,6 +131,8 @@ class Section:
     form: ClassVar[str] = ""
     effects: ClassVar[str] = ""
     effect_fields: ClassVar[tuple[str, ...]] = ()
+    address_fields: ClassVar[tuple[str, ...]] = ()
+    has_local_addresses: ClassVar[bool] = False
 
     def __init__(self, name: str, actor: Actor) -> None:
         self.name, self.actor = name, actor
@@ -288,6 +292,10 @@ class Section:
     def implicit(self, site_ids: Collection[int]) -> Iterable[tuple[int, Data]]:
         """Return site and values of the objects that are in force without a row, such as default settings."""
         return ()
+
+    def readdressed(self, row: Any, values: Data) -> Data:
+        """Return the values of the edit that gives an object the new addresses of a renumbered network."""
+        return values
 
     def follow_rename(self, section: str, old: Data, name: str) -> Iterable[Edit]:
         """Return what must change here when a page gives an object of any section a new name.

@@ -21,9 +21,20 @@ from nfvportal.desired import SPECS
 from nfvportal.inventory.agent_messages import agent_tell
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.desired_states import device_announce, devices_mark
-from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice, Interface, Link, Site
+from nfvportal.inventory.models import (
+    DesiredState,
+    Device,
+    DeviceStatus,
+    FormerDevice,
+    Interface,
+    Link,
+    LinkKind,
+    Site,
+)
+from nfvportal.inventory.ports import ports_check
 from nfvportal.lib import wire
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins import PortUse
 
 TOKEN_PREFIX = "nfv_dev_"  # noqa: S105  names the kind of a token, is none
 UNINSTALL_COMMAND = "sudo nfvportal-agent uninstall"
@@ -77,6 +88,8 @@ def entity_save(*, entity: Entity, actor: Actor) -> Entity:
             stored = type(entity)._default_manager.select_for_update().get(pk=entity.pk)
         before = editable_fields(stored) if stored else None
         fields_clean(entity)
+        if stored:
+            _check_moved_uplink(entity, stored)
         # Only what people edit: the rest may have changed since the entity was read, a rotated token above all.
         entity.save(update_fields=EDITABLE[type(entity)] if before else None)
         after = editable_fields(entity)
@@ -87,6 +100,19 @@ def entity_save(*, entity: Entity, actor: Actor) -> Entity:
             action = f"inventory.{kind}_{'update' if before else 'create'}"
             audit_record(actor=actor, action=action, subject=str(entity), before=before, after=after)
     return entity
+
+
+def _check_moved_uplink(entity: models.Model, stored: Any) -> None:
+    """The apps that use a WAN link follow it to another port, without a change of their own settings."""
+    if isinstance(entity, Link) and entity.kind == LinkKind.WAN:
+        for field in ("a", "b"):
+            if getattr(entity, f"{field}_id") != getattr(stored, f"{field}_id"):
+                end = getattr(entity, field)
+                ports_check(field, end.device, [PortUse(end.name)], app="")
+    elif isinstance(entity, Interface) and entity.name != stored.name:
+        links = Link.objects.filter(models.Q(a=entity) | models.Q(b=entity), kind=LinkKind.WAN)
+        if links.exists():
+            ports_check("name", entity.device, [PortUse(entity.name)], app="")
 
 
 def fields_clean(entity: models.Model) -> None:

@@ -56,6 +56,12 @@ def routed_networks(device: Device) -> dict[str, str]:
     }
 
 
+def network_prefixes(device: Device) -> dict[str, list[str]]:
+    """Return name -> prefixes of the named LAN networks that a device routes."""
+    apps = (app for app in (*registry().manifests, *registry().dormant) if app.network_prefixes)
+    return {name: each for app in apps for name, each in resolve_name(app.network_prefixes)(device).items()}
+
+
 def _networks() -> Iterator[_Network]:
     rows = Interface.objects.order_by().exclude(addresses=[])
     for site, addresses, is_learned in rows.values_list("device__site", "addresses", "is_learned"):

@@ -41,6 +41,7 @@ from nfvportal.plugins.overview import (
     State,
     Tile,
 )
+from nfvportal.plugins.ports import PortUse
 from nfvportal.plugins.schema import FLOW, Field
 from nfvportal.plugins.site_removal import Blocker, Consequence, Deletion, RemovalStep
 from nfvportal.plugins.timeline import Finding, Mark, Period, Series, SiteHistory, Track
@@ -76,6 +77,7 @@ __all__ = [
     "Owner",
     "Period",
     "Periodic",
+    "PortUse",
     "Query",
     "RemovalStep",
     "Retention",

@@ -465,6 +465,8 @@ class AppManifest:
     bulk_owners: Mapping[str, str] = field(default_factory=dict)
     site_history: str = ""
     host_panels: str = ""
+    port_uses: str = ""
+    network_prefixes: str = ""
 
     @property
     def unchecked(self) -> list[str]:
