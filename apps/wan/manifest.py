@@ -130,6 +130,8 @@ MANIFEST = AppManifest(
         "apps.wan.formats",
     ],
     kernel_needs=KERNEL_NEEDS,
+    port_uses="apps.wan.selectors.ownership:port_uses",
+    network_prefixes="apps.wan.selectors.ownership:network_prefixes",
     routed_networks="apps.wan.selectors.ownership:routed_networks",
     site_networks="apps.wan.selectors.ownership:site_networks",
     events=EVENTS,

@@ -36,6 +36,7 @@ from apps.wan.agent.zones.part import ZonesPart
 from apps.wan.formats.gateway_spec import UNNUMBERED, GatewaySettings, parse_gateway_spec, parse_settings
 from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
+from nfvportal.agent.ports import RoutedPort, ports_of
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.inputs.records import record
 from nfvportal.lib.errors import InvalidInputError
@@ -60,6 +61,7 @@ class Gateway:
         self._state = state = GatewayState()
         self._context = Reporter(context, lambda: state.is_active)
         context = self._context
+        self._ports = ports_of(context)
         self._tools = Tools(state, context.state_dir)
         self._headquarters = HeadquartersPart(context, state)
         self._links = links = LinksPart(context, state, self._report_state)
@@ -118,7 +120,10 @@ class Gateway:
                 self._keeper = asyncio.create_task(self._keep(), name="wan-routes")
             state.described, state.settings = {item.number: item for item in asked}, settings
             self._context.configure(state.specs_of(state.described), counts_usage=settings.lan.counts_usage)
+            routed = _routed_ports(state)
+            await self._ports.route(self._ports.routed | routed)
             await self._reconcile(is_new=True)
+            await self._ports.route(routed)
         for part in self._parts:
             await part.settle()
         self.verify_applied()
@@ -149,8 +154,10 @@ class Gateway:
         return {key: value for part in self._parts for key, value in part.explain(trace).items()}
 
     async def preview(self, spec: Mapping[str, Any]) -> Mapping[str, object]:
-        """Return the open connections that another ``lan`` would end."""
-        return asdict(await self._zones.preview(record(LanSpec)("lan", spec["lan"])))
+        """Return the open connections that another ``lan``, or other ``internet_modes``, would end."""
+        return asdict(
+            await self._zones.preview(record(LanSpec)("lan", spec["lan"]), spec.get("internet_modes"))
+        )
 
     async def run_tool(self, tool: str, arguments: Mapping[str, Any]) -> Mapping[str, object]:
         """Return the result of a diagnostic tool."""
@@ -173,6 +180,7 @@ class Gateway:
                     errors.append(error)
             state = self._state
             state.described, state.asked, state.settings, self._failures = {}, {}, GatewaySettings(), {}
+            await self._ports.route(())
         if errors:
             raise errors[0]
 
@@ -209,10 +217,16 @@ class Gateway:
                 self._failures = {**self._failures, part: await _failures_of(part)}
                 if part is self._headquarters:
                     self._links.drop_former()
+                    await self._tighten()
         if state.has_news or errors != _texts(
             self._errors()
         ):  # a pair that starts reports once it knows its links
             state.report_soon()
+
+    async def _tighten(self) -> None:
+        for part in self._parts if self._state.is_new else ():
+            with contextlib.suppress(InvalidInputError, OSError):  # ``reconcile`` reports it
+                await part.tighten()
 
     def _errors(self) -> dict[int, InvalidInputError]:
         """Return what is wrong, by site pair; of several errors, that of the earliest part."""
@@ -225,6 +239,14 @@ class Gateway:
 
     def _report_state(self) -> None:
         self._context.emit("wan.gateway.state", self.snapshot(), time.time())
+
+
+def _routed_ports(state: GatewayState) -> set[RoutedPort]:
+    links = (link for pair in state.specs_of(state.described) for link in pair.links)
+    ports = {RoutedPort(link.tunnel.underlay if link.tunnel else link.interface) for link in links}
+    for network in state.settings.lan.networks:
+        ports |= {RoutedPort(network.interface), RoutedPort(network.device, network.name)}
+    return ports
 
 
 async def _failures_of(part: Part) -> dict[int, InvalidInputError]:

@@ -1,4 +1,4 @@
-"""Asks gateways which of their open connections a change of the LAN would end."""
+"""Asks gateways which of their open connections a change of the LAN or of Internet access would end."""
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -6,9 +6,12 @@ from typing import Any, Final
 
 from django.db.models import Q
 
+from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL
 from apps.wan.formats.lan_spec import EndedConnections
+from apps.wan.models import SitePair
 from apps.wan.selectors.lan import LanStatus
 from apps.wan.specs.gateway import gateway_specs
+from apps.wan.specs.internet import uses_mode
 from nfvportal.config.models import ChangeRecord
 from nfvportal.inputs.records import record
 from nfvportal.inventory.agent_messages import NoAnswerError, Question
@@ -25,24 +28,40 @@ def ended_connections(records: Sequence[ChangeRecord]) -> list[Callable[[], Site
     """Compute the changed specs; see ``Section.effects``."""
     names = [each.key[0] for each in records if each.section in _OF_GATEWAYS]
     policies = [each.object_id for each in records if each.section == "wan.zone_policies"]
-    rows = Device.objects.filter(Q(name__in=names) | Q(lan_settings__zone_policy__in=policies))
+    pairs = SitePair.objects.filter(
+        pk__in=[
+            each.object_id for each in records if each.section == "wan.site_pairs" and each.action == "update"
+        ]
+    )
+    modes = {
+        pair.gateway_a_id: [mode for mode in (LOCAL, HEADQUARTERS) if uses_mode(pair, mode)] for pair in pairs
+    }
+    rows = Device.objects.filter(
+        Q(name__in=names) | Q(pk__in=modes) | Q(lan_settings__zone_policy__in=policies)
+    )
     gateways = sorted(rows, key=lambda each: each.status != DeviceStatus.ONLINE)
     asked = gateways[:MAX_ASKED]
     lans = {
         each.pk: (spec or {}).get("lan", {}) for each, spec in zip(asked, gateway_specs(asked), strict=True)
     }
-    return [partial(_panel, lans, len(gateways) - len(asked))] if asked else []
+    return [partial(_panel, lans, modes, len(gateways) - len(asked))] if asked else []
 
 
-def _panel(lans: Mapping[int, Mapping[str, Any]], skipped_count: int) -> SitePanel:
+def _panel(
+    lans: Mapping[int, Mapping[str, Any]], modes: Mapping[int, list[str]], skipped_count: int
+) -> SitePanel:
     questions, rows, unknown = {}, [], []
     for gateway in Device.objects.filter(pk__in=lans):
         lan = {
             name: value for name, value in lans[gateway.pk].items() if name not in ("reservations", "leases")
         }
         active = gateway.standby.at_work if hasattr(gateway, "standby") else gateway
+        if gateway.pk in modes and active.is_agent_older((0, 12)):
+            unknown.append(f"The agent of {active} is too old to preview Internet access.")
         questions[gateway] = Question(
-            active, wire.PREVIEW_CHANGE, {"role": "wan.gateway", "spec": {"lan": lan}}
+            active,
+            wire.PREVIEW_CHANGE,
+            {"role": "wan.gateway", "spec": {"lan": lan, "internet_modes": modes.get(gateway.pk)}},
         )
     for gateway, question in questions.items():
         try:

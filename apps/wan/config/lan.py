@@ -4,20 +4,22 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
 from django import forms
-from django.db.models import Count, Model, QuerySet
+from django.db.models import Count, Model, Q, QuerySet
 
 from apps.wan.api import lan
 from apps.wan.config import policy_names
 from apps.wan.config.gateway_section import GatewaySection
+from apps.wan.config.renumbering import renumbering_warnings
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import rules_of
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.forms import rows
 from apps.wan.models.lan import LanNetwork, ZonePolicy
 from apps.wan.services.lan import lan_delete, lan_save
-from apps.wan.specs.lan import unsupported_options
+from apps.wan.specs.lan import MAC_BLOCKS_SINCE, unsupported_options
 from nfvportal.config.models import ChangeRecord
 from nfvportal.config.section import Data, Edit
+from nfvportal.inventory.kernel_needs import kernel_warnings
 from nfvportal.inventory.models import Device
 from nfvportal.notices.words import names_line
 from nfvportal.pages import widgets
@@ -59,6 +61,7 @@ class Networks(_LanSection):
     individual = ("address", "address6", "dhcp_range")
     port_fields = ("interface",)
     swappable = "interface"
+    address_fields, has_local_addresses = ("dhcp_range", "dhcp_options"), True
     steps = (
         Step("Network", ["gateway", "name", "interface", "vlan", "zone", "address", "address6"]),
         Step("DHCP", ["has_dhcp", "dhcp_range", "lease_minutes", "dhcp_options"]),
@@ -105,7 +108,12 @@ class Networks(_LanSection):
 
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
-        """Warn of DHCP options that an agent is too old for."""
+        """Warn of orphaned addresses, and of VLANs and DHCP options that a gateway cannot have."""
+        yield from renumbering_warnings(records)
+        if tagged := [
+            each.key[0] for each in records if each.section == "wan.networks" and each.after.get("vlan")
+        ]:
+            yield from kernel_warnings(Device.objects.filter(name__in=tagged), ["wan.vlans"])
         changed = [
             each.object_id
             for each in records
@@ -121,6 +129,7 @@ class DhcpReservations(_LanSection):
 
     serializer = lan.DhcpReservationSerializer
     key = ("gateway", "mac")
+    address_fields, has_local_addresses = ("address",), True
     tab = "dhcp"
 
 
@@ -131,6 +140,7 @@ class PortForwards(_LanSection):
     tab = "firewall"
     bulk_path = "gateway__site"
     individual = ("target",)
+    address_fields = ("target", "sources")
     effects = ENDED
 
 
@@ -142,6 +152,7 @@ class ZonePolicies(_LanSection):
     key_lookup = ""
     site_paths = ("users__gateway__site",)
     by_site = ""
+    address_fields = ("rules",)
     effects = ENDED
     form = "apps.wan.forms.objects:PolicyForm"
 
@@ -178,6 +189,7 @@ class Settings(_LanSection):
     bulk_path = "gateway__site"
     steps = (
         Step("Zone policy", ["gateway", "zone_policy"]),
+        Step("Blocked hosts", ["blocked_hosts"]),
         Step("DNS", ["has_resolver", "domain", "name_servers", "forwarded_domains"]),
         Step(
             "Connection helpers",
@@ -187,7 +199,20 @@ class Settings(_LanSection):
         Step("Usage", ["counts_usage"]),
     )
     effects = ENDED
-    effect_fields = ("zone_policy",)
+    effect_fields = ("zone_policy", "blocked_hosts")
+    address_fields = ("blocked_hosts", "name_servers", "forwarded_domains")
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of agents that are too old to block MAC addresses."""
+        names = [
+            each.key[0]
+            for each in records
+            if each.section == "wan.lan_settings" and each.after.get("blocked_hosts")
+        ]
+        for machine in Device.objects.filter(Q(name__in=names) | Q(standby_for__name__in=names)):
+            if machine.is_agent_older(MAC_BLOCKS_SINCE):
+                yield f"{machine} blocks only IP addresses until its agent is updated."
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return rows for the domains, and the helpers as choices."""
@@ -196,6 +221,7 @@ class Settings(_LanSection):
         )
         return {
             "forwarded_domains": domains,
+            "blocked_hosts": widgets.ListField(required=False),
             "connection_helpers": widgets.ChoicesField({name: name.upper() for name in HELPERS}),
         }
 

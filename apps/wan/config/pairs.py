@@ -70,6 +70,9 @@ class SitePairs(Section):
         ),
         Step("Monitoring", ["has_fast_samples"]),
     )
+    effects = "apps.wan.config.effects:ended_connections"
+    effect_fields = ("internet_access", "internet_classes")
+    address_fields, has_local_addresses = ("class_matches", "tcp_bypass"), True
     loses = "failover history and bandwidth reservations"
 
     def rows(self) -> QuerySet[SitePair]:

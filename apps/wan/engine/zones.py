@@ -21,6 +21,7 @@ PRESET_DENIALS: Final = {
     "guest": "this network reaches only the Internet",
     "closed": "only trusted networks of the site reach this network",
     "gateway": "this network may use only DHCP, DNS and ping of the gateway",
+    "blocked": "this host is blocked",
 }
 _WORDS: Final = ("any", "internet", "sites", "gateway")
 _NAMED: Final = re.compile(r"(zone|network|site):([a-z0-9][a-z0-9._-]{0,63})")

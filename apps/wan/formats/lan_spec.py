@@ -1,5 +1,6 @@
 """What a gateway should do for its own site: networks, DHCP, DNS, zones and port forwards."""
 
+import contextlib
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -31,8 +32,10 @@ from nfvportal.inputs.records import (
 )
 from nfvportal.inputs.values import parse_mac
 from nfvportal.lib.checks import flag_of, object_of
+from nfvportal.lib.errors import InvalidInputError
 
 MAX_NETWORKS: Final = 16
+MAX_BLOCKED: Final = 256
 MAX_HOSTS: Final = 2000
 MAX_OPTIONS = MAX_DOMAINS = MAX_SOURCES = 32
 # Of one gateway, including those that a headquarters has for its branches.
@@ -51,6 +54,19 @@ _PORT: Final = whole(1, 65_535)
 def _site_prefixes(path: str, value: object) -> dict[str, tuple[str, ...]]:
     read = items(prefix(4, 6), 0, MAX_ROUTED)
     return {name: read(f"{path}.{name}", each) for name, each in object_of(path, value).items()}
+
+
+def parse_host(field: str, value: object) -> str:
+    """Return an IP or MAC address in its canonical form."""
+    for parse in (address(4, 6), parse_mac):
+        with contextlib.suppress(InvalidInputError):
+            return parse(field, value)
+    raise InvalidInputError(field, f"{str(value)[:50]!r} must be a MAC or IP address")
+
+
+def is_mac(host: str) -> bool:
+    """Whether a result of ``parse_host`` is a MAC address."""
+    return host.count(":") == 5 and "::" not in host
 
 
 def device_name(interface: str, vlan: int | None) -> str:
@@ -170,6 +186,7 @@ class LanSpec:
     proxy_addresses: Annotated[tuple[str, ...], items(address(4), 0, MAX_SUBNETS), OMIT] = ()
     counts_usage: Annotated[bool, flag_of, OMIT] = False
     helpers: Annotated[tuple[str, ...], items(choice(*HELPERS), 0, len(HELPERS)), OMIT] = ()
+    blocked_hosts: Annotated[tuple[str, ...], items(parse_host, 0, MAX_BLOCKED), OMIT] = ()
 
     @property
     def has_resolver(self) -> bool:

@@ -1,5 +1,6 @@
 """What the forms of WAN objects add to those derived from their sections."""
 
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urlencode
 
@@ -7,10 +8,12 @@ from django import forms
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
 
+from apps.wan.config.renumbering import renumberings
 from apps.wan.selectors.lan import LanStatus
 from apps.wan.services.pairs import alternatives_of
 from nfvportal.changes.edits import Applied
 from nfvportal.changes.forms import SectionForm
+from nfvportal.config.renumbering import carrying_edits
 from nfvportal.config.section import Data, Edit, object_url
 from nfvportal.inventory.kernel_needs import kernel_warnings
 from nfvportal.inventory.models import Device
@@ -18,13 +21,33 @@ from nfvportal.lib.errors import InvalidInputError
 
 
 class NetworkForm(SectionForm):
-    """Warns of a kernel without VLANs."""
+    """Warns of a kernel without VLANs, and offers to move what names a renumbered network's addresses."""
 
     def extend(self) -> None:
-        """Add the warning."""
+        """Add the warning and the offer."""
         self.notices = kernel_warnings(
             Device.objects.filter(name=(self.preset | self.stored).get("gateway", "")), ["wan.vlans"]
         )
+        if self.row and "address" in self.fields:
+            carries = forms.BooleanField(
+                label="Move reservations, port forwards and rules along",
+                required=False,
+                initial=True,
+                help_text="If the prefix changes, each address in them keeps its place in the network.",
+            )
+            self.add_step("Renumbering", carries_addresses=carries)
+
+    def edits(self) -> list[Edit]:
+        """Also move those addresses. What the user or a rename changes takes precedence."""
+        edits = {(each.section, each.pk): each for each in super().edits()}
+        if self.cleaned_data.get("carries_addresses"):
+            changes = renumberings(self.row.gateway.site_id, self.stored, self.stored | self.values())
+            for each in carrying_edits(list(changes)):
+                given = edits.get((each.section, each.pk), each)
+                edits[each.section, each.pk] = replace(
+                    each, values=(each.values or {}) | (given.values or {})
+                )
+        return list(edits.values())
 
 
 class NeighbourForm(SectionForm):

@@ -3,21 +3,20 @@
 from django.http import QueryDict
 
 from apps.wan.models.history import LanHost
-from apps.wan.models.lan import ZonePolicy
 from apps.wan.selectors.lan import LanStatus
-from apps.wan.selectors.lan_hosts import blocking_rules
+from apps.wan.selectors.lan_hosts import blocking_entries
 from nfvportal.changes.forms import ChangeForm
 from nfvportal.config.section import Edit
 from nfvportal.inventory.models import Link
 
 
 class BlockHostForm(ChangeForm):
-    """Puts rules that deny a host's connections first in its site's zone policy."""
+    """Adds a host to its site's blocked hosts."""
 
     always_previews, confirm, manual = True, "Block", "wan/lan.md#hosts"
     intro = (
-        "The rules deny the host's addresses, not its traffic within its own network. Reserve its address, so that "
-        "DHCP keeps it for this host. To unblock it, revert this change or remove the rules."
+        "The host can then open no connections through the gateway. Its traffic within its own network is not "
+        "affected. To unblock it, edit the blocked hosts on the site's Firewall tab."
     )
 
     def __init__(self, data: QueryDict | None, host: LanHost) -> None:
@@ -25,20 +24,12 @@ class BlockHostForm(ChangeForm):
         self._host, self.heading = host, f"Block {host}"
 
     def edits(self) -> list[Edit]:
-        """Change the policy, or add and select one."""
-        host, status = self._host, LanStatus(self._host.gateway)
-        rules = [f"{each} # Blocked host {host}" for each in blocking_rules(host)]
-        if policy := status.settings.zone_policy:
-            kept = [each for each in policy.rules if each not in rules]
-            return [Edit("wan.zone_policies", policy.pk, {"rules": [*rules, *kept]}, {"rules": policy.rules})]
-        name = host.gateway.site.name.replace(".", "-")[:50]
-        if ZonePolicy.objects.filter(name=name).exists():
-            name += f"-blocked-{host.pk}"
-        selection = {"gateway": host.gateway.name, "zone_policy": name, "counts_usage": status.counts_usage}
-        return [
-            Edit("wan.zone_policies", None, {"name": name, "rules": rules}),
-            Edit("wan.lan_settings", status.settings.pk, selection, {"zone_policy": None}),
-        ]
+        """Change the LAN settings, or add them."""
+        status = LanStatus(self._host.gateway)
+        before = status.settings.blocked_hosts
+        after = list(dict.fromkeys([*before, *blocking_entries(self._host)]))
+        values = {"gateway": status.gateway.name, "blocked_hosts": after, "counts_usage": status.counts_usage}
+        return [Edit("wan.lan_settings", status.settings.pk, values, {"blocked_hosts": before})]
 
 
 class BandwidthForm(ChangeForm):

@@ -203,6 +203,13 @@ class LanSettings(models.Model):
         help_text="Any of ftp, tftp, sip and pptp. A helper lets hosts open ports: enable only those that you need.",
     )
 
+    blocked_hosts = models.JSONField(
+        default=list,
+        db_default=[],
+        blank=True,
+        help_text="They open no connections. MAC addresses, or IP addresses for hosts behind a router.",
+    )
+
     class Meta:
         verbose_name = verbose_name_plural = "LAN settings"
 

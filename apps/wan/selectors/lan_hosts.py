@@ -10,8 +10,10 @@ from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import rules_of
 from apps.wan.models.history import LanHost
 from apps.wan.models.lan import LanNetwork, LanSettings, UsageHour
+from apps.wan.specs.lan import MAC_BLOCKS_SINCE
 from nfvportal.accounts.access import AnyUser, within_sites
 from nfvportal.inputs.notations import canonical_address, is_address
+from nfvportal.inventory.models import Device
 
 
 def hosts_of(user: AnyUser) -> QuerySet[LanHost]:
@@ -49,23 +51,30 @@ def network_of(host: LanHost, networks: Iterable[LanNetwork]) -> LanNetwork | No
     )
 
 
-def blocking_rules(host: LanHost) -> list[str]:
-    """Return a deny rule for each of a host's addresses. DHCP gives its former ones to other hosts."""
+def blocking_entries(host: LanHost) -> list[str]:
+    """Return what ``blocked_hosts`` needs: its MAC address and, where that is not enough, its IP addresses."""
+    machines = Device.objects.filter(Q(pk=host.gateway_id) | Q(standby_for=host.gateway_id))
+    needs_addresses = not host.mac or any(each.is_agent_older(MAC_BLOCKS_SINCE) for each in machines)
+    return [*filter(None, [host.mac]), *(_current_addresses(host) if needs_addresses else ())]
+
+
+def _current_addresses(host: LanHost) -> list[str]:
+    """DHCP gives a host's former addresses to others."""
     leased = [each.prefixes[0] for each in host.gateway.lan_networks.all() if each.has_dhcp]
     current: dict[str, str] = {}
     for each in host.main_addresses:
         if not each.startswith("fe80:"):
             current.setdefault(containing(each, leased) or each, each)
-    return [f"deny {each}/{128 if ':' in each else 32} to any" for each in current.values()]
+    return list(current.values())
 
 
 def is_blocked(host: LanHost) -> bool:
-    """Whether its site's zone policy has all those rules."""
-    policies = LanSettings.objects.filter(gateway=host.gateway_id).values_list(
-        "zone_policy__rules", flat=True
-    )
-    texts = {rule.text for lines in policies for rule in rules_of(lines or ())}
-    return bool(rules := blocking_rules(host)) and texts.issuperset(rules)
+    """Whether its site blocks it, or has a zone rule that denies each of its addresses."""
+    rows = LanSettings.objects.filter(gateway=host.gateway_id)
+    blocked, lines = rows.values_list("blocked_hosts", "zone_policy__rules").first() or ([], [])
+    entries = set(blocking_entries(host))
+    denials = {rule.text for rule in rules_of(f"deny {each} to any" for each in _current_addresses(host))}
+    return set() < entries <= set(blocked) or set() < denials <= {rule.text for rule in rules_of(lines or ())}
 
 
 def last_seen(host: LanHost) -> datetime:

@@ -9,6 +9,7 @@ from apps.wan.engine.site_prefixes import containing
 from apps.wan.models import LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
 from nfvportal.inventory.models import Device, LinkKind
 from nfvportal.inventory.selectors import links_of
+from nfvportal.plugins import PortUse
 
 
 def own_pairs(device_id: int, names: Collection[str | int]) -> Iterable[str]:
@@ -72,6 +73,25 @@ def routed_networks(gateway: Device) -> dict[str, str]:
         if any(containing(address.partition("/")[0], subnets) for address in row.addresses):
             networks.setdefault(row.name, row.name)
     return networks
+
+
+def network_prefixes(gateway: Device) -> dict[str, list[str]]:
+    """Return name -> prefixes of a gateway's networks."""
+    return {row.name: row.prefixes for row in LanNetwork.objects.filter(gateway=gateway)}
+
+
+def port_uses(device: Device) -> Iterator[PortUse]:
+    """Yield a gateway's LAN ports and uplinks. A standby has the same ones."""
+    if "wan.gateway" not in device.roles:
+        return
+    gateway = device.standby_for or device
+    tagged = LanNetwork.objects.filter(gateway=gateway).exclude(vlan=None).values_list("name", "interface")
+    for name, port in (*routed_networks(gateway).items(), *tagged):
+        yield PortUse(port, f"carries the network {name}")
+    for end in ("a", "b"):
+        links = WanLink.objects.filter(**{f"link__{end}__device": gateway})
+        for name, port in links.values_list("link__name", f"link__{end}__name"):
+            yield PortUse(port, f"is the uplink of {name}")
 
 
 def _pairs_at(device_id: int) -> QuerySet[SitePair]:

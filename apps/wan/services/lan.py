@@ -71,6 +71,7 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
             "forwarded_domains",
             "counts_usage",
             "connection_helpers",
+            "blocked_hosts",
         ),
         lan_checks.settings_clean,
     ),

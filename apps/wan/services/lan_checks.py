@@ -15,7 +15,16 @@ from apps.wan.engine.dhcp_options import check_option
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import MAX_RULES, ZONES, ZoneRule, is_comment, parse_rule, rules_of
 from apps.wan.formats.gateway_spec import parse_unicast
-from apps.wan.formats.lan_spec import HELPERS, MAX_DOMAINS, MAX_HOSTS, MAX_NETWORKS, MAX_OPTIONS, MAX_SOURCES
+from apps.wan.formats.lan_spec import (
+    HELPERS,
+    MAX_BLOCKED,
+    MAX_DOMAINS,
+    MAX_HOSTS,
+    MAX_NETWORKS,
+    MAX_OPTIONS,
+    MAX_SOURCES,
+    parse_host,
+)
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
 from apps.wan.models import VirtualSubnet, prefix_overlaps
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
@@ -26,8 +35,10 @@ from nfvportal.inputs.notations import list_items
 from nfvportal.inputs.records import address, prefix
 from nfvportal.inputs.values import parse_mac, parse_port_ranges, quoted
 from nfvportal.inventory.models import Link, Site
+from nfvportal.inventory.ports import ports_check
 from nfvportal.lib.checks import choice_of, list_of, text_of
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins import PortUse
 
 
 def network_clean(row: LanNetwork) -> None:
@@ -49,6 +60,7 @@ def network_clean(row: LanNetwork) -> None:
         raise InvalidInputError("interface", f"{device} is the uplink of {link.name}; select a LAN port")
     if device == "lo":
         raise InvalidInputError("interface", "must be a LAN port, not the loopback")
+    ports_check("interface", gateway, [PortUse(row.interface), PortUse(device)], app="wan")
     others = _others(row, gateway.lan_networks, MAX_NETWORKS)
     _unique("name", row, others)
     for other in others:
@@ -74,10 +86,10 @@ def reservation_clean(row: DhcpReservation) -> None:
         raise InvalidInputError("mac", "must be the address of one host, not a group address")
     served = [IPv4Interface(each.address) for each in row.gateway.lan_networks.all() if each.has_dhcp]
     own = next((each for each in served if IPv4Address(row.address) in each.network), None)
-    if own is None:
+    if own is None and not DhcpReservation.objects.filter(pk=row.pk, address=row.address).exists():
         known = ", ".join(str(each.network) for each in served) or "it has none"
         raise InvalidInputError("address", f"must be in a network of this site that has DHCP ({known})")
-    if IPv4Address(row.address) in (own.ip, own.network[0], own.network[-1]):
+    if own and IPv4Address(row.address) in (own.ip, own.network[0], own.network[-1]):
         raise InvalidInputError(
             "address", f"must not be the gateway's address, or the first or last of {own.network}"
         )
@@ -94,7 +106,8 @@ def forward_clean(row: PortForward) -> None:
     if row.target_port and not row.ports.isdecimal():
         raise InvalidInputError("target_port", "must be empty for a range or list, which keeps its ports")
     site = row.gateway.site.name
-    if not containing(row.target, known := site_prefixes([site])[site]):
+    unmoved = PortForward.objects.filter(pk=row.pk, target=row.target)  # an inactive one can still be edited
+    if not containing(row.target, known := site_prefixes([site])[site]) and not unmoved.exists():
         raise InvalidInputError(
             "target", f"must be in a network of this site ({', '.join(known[:8]) or 'it has none'})"
         )
@@ -111,6 +124,7 @@ def settings_clean(row: LanSettings) -> None:
         "forwarded_domains", row.forwarded_domains, values.parse_forwarded_domain, MAX_DOMAINS
     )
     row.connection_helpers = _each("connection_helpers", row.connection_helpers, _helper, 2 * len(HELPERS))
+    row.blocked_hosts = _each("blocked_hosts", row.blocked_hosts, parse_host, MAX_BLOCKED)
     own = {each.partition("/")[0] for each in shared_addresses(row.gateway)}
     forwarded = [each.partition("=")[2] for each in row.forwarded_domains]
     for field, servers in (("name_servers", row.name_servers), ("forwarded_domains", forwarded)):

@@ -35,9 +35,11 @@ from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
 from nfvportal.inventory.bulk import defer
 from nfvportal.inventory.models import Device, Link
+from nfvportal.inventory.ports import ports_check
 from nfvportal.inventory.services import Actor, fields_clean, validation_reported
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.lib.probe_codec import KEY_BYTES, MAX_LINKS
+from nfvportal.plugins import PortUse
 
 EDITABLE = (
     *("name", "gateway_a", "gateway_b", "remote_prefixes", "headquarters_rank"),
@@ -103,6 +105,7 @@ def _pair_save(
     if others and not (stored and stored.headquarters_rank):
         subnets = _join(pair, subnets, others[0])
     subnets = with_automatic(pair, subnets, links, subnets_of(stored, is_automatic=True) if stored else ())
+    _ports_check(pair, set(links) - {row.link for row in stored.links.all()} if stored else set(links))
     _row_save(pair, stored, links, subnets)
     _parts_save(pair, stored, links, subnets)
     saved = described_pairs().get(pk=pair.pk)
@@ -119,6 +122,14 @@ def _pair_save(
     if not stored or _routed(stored) != _routed(saved):  # it takes the lock of all sites
         defer(site_routes_refresh, [end.gateway_id for end in ends])
     return saved
+
+
+def _ports_check(pair: SitePair, added: set[Link]) -> None:
+    for gateway in (pair.gateway_a, pair.gateway_b) if added else ():
+        uses = (
+            PortUse(end.name) for link in added for end in (link.a, link.b) if end.device_id == gateway.pk
+        )
+        ports_check("links", gateway, uses, app="wan")
 
 
 def _routed(pair: SitePair) -> tuple[object, ...]:

@@ -22,6 +22,7 @@ from apps.wan.engine.addresses import bypassed_ports, is_port, of_version, parse
 from apps.wan.engine.class_limits import parse_limit
 from apps.wan.engine.lan_values import is_proxy_subnet
 from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
+from apps.wan.engine.zones import TRUSTED
 from apps.wan.formats.gateway_spec import (
     AskedPair,
     CheckRequest,
@@ -45,7 +46,7 @@ from apps.wan.mapping import drained_of, idle_s_of, mapping_from_json, undrained
 from apps.wan.models import Drill, DrillState, LanNetwork, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.diagnoses import pending_diagnoses
 from apps.wan.specs.internet import class_matches, internet_policy, needs_proxy, proxy_bypass
-from apps.wan.specs.lan import LanSpecs
+from apps.wan.specs.lan import LanSpecs, lan_for_agent
 from apps.wan.specs.reservations import reservation_specs
 from apps.wan.specs.routing import RoutingSpecs
 from nfvportal.accounts.sealing import unseal
@@ -137,7 +138,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             _standby_spec(standby_of[device], device) if device in standby_of else None,
             routing.bgp(first.pk),
             tuple(read_record(CheckRequest, "diagnoses", each) for each in diagnoses.get(device.pk, ())),
-            lans.spec(first.pk, specs, is_standby=is_standby),
+            lan_for_agent(lans.spec(first.pk, specs, is_standby=is_standby), device),
         )
         if not (asked or settings.standby or settings.bgp.neighbours or settings.lan != NO_LAN):
             return None
@@ -311,10 +312,14 @@ def interfaces_of(pairs: Iterable[SitePair]) -> Mapping[int, Sequence[Interface]
     if gateways:
         wan = Link.objects.filter(kind=LinkKind.WAN)
         inner = Interface.objects.exclude(pk__in=wan.values("a")).exclude(pk__in=wan.values("b"))
+        # The proxy takes the first address that fits, so the one that is least likely to go comes first.
+        networks = LanNetwork.objects.filter(gateway__in=gateways)
+        for network in (each for each in networks if each.zone == TRUSTED):
+            found[network.gateway_id].append(network.as_interface())
         for interface in inner.filter(device__in=gateways).order_by("pk"):
             found[interface.device_id].append(interface)
-        for network in LanNetwork.objects.filter(gateway__in=gateways):
-            found[network.gateway_id].insert(0, network.as_interface())
+        for network in (each for each in networks if each.zone != TRUSTED):
+            found[network.gateway_id].append(network.as_interface())
     return found
 
 

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, filterfalse
+from typing import Final
 
 from django.db.models import Q
 
@@ -11,11 +12,23 @@ from apps.wan.engine.internet_policy import MODES
 from apps.wan.engine.lan_values import is_proxy_subnet, parse_range
 from apps.wan.engine.site_prefixes import containing, is_default_route
 from apps.wan.engine.zones import rules_of
-from apps.wan.formats.lan_spec import HEADQUARTERS, PROVIDERS, Dhcp, Dns, Forward, Host, LanSpec, Network
+from apps.wan.formats.lan_spec import (
+    HEADQUARTERS,
+    PROVIDERS,
+    Dhcp,
+    Dns,
+    Forward,
+    Host,
+    LanSpec,
+    Network,
+    is_mac,
+)
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.models import BgpNeighbour, SitePair, VirtualSubnet
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, PortForward
 from nfvportal.inventory.models import Device, Site
+
+MAC_BLOCKS_SINCE: Final = (0, 12)
 
 
 def counts_usage(settings: LanSettings | None, *, has_networks: bool) -> bool:
@@ -124,7 +137,16 @@ class LanSpecs:
             proxy_addresses=tuple(sorted({each[:-3] for each in own if is_proxy_subnet(each)})),
             counts_usage=counts_usage(row, has_networks=bool(networks)),
             helpers=tuple(sorted(set(row.connection_helpers))) if row else (),
+            blocked_hosts=tuple(row.blocked_hosts) if row else (),
         )
+
+
+def lan_for_agent(lan: LanSpec, device: Device) -> LanSpec:
+    """Return a spec in which an older agent has zone rules for the blocked IP addresses."""
+    if not (lan.blocked_hosts and device.is_agent_older(MAC_BLOCKS_SINCE)):
+        return lan
+    denials = rules_of(f"deny {each} to any" for each in lan.blocked_hosts if not is_mac(each))
+    return replace(lan, rules=denials + lan.rules, blocked_hosts=())
 
 
 def unsupported_options(row: LanNetwork) -> list[str]:

@@ -24,6 +24,7 @@ KINDS: Final = {
 SETTINGS: Final = {
     "dns": ("dhcp", ("has_resolver", "domain", "name_servers", "forwarded_domains")),
     "policy": ("firewall", ("zone_policy",)),
+    "blocked": ("firewall", ("blocked_hosts",)),
     "helpers": ("firewall", ("connection_helpers",)),
     "usage": ("usage", ("counts_usage",)),
 }

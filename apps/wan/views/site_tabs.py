@@ -14,7 +14,7 @@ from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import TRUSTED, ZoneRule, rules_of
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.models import GatewayRouting, SitePair
-from apps.wan.models.history import DeniedConnection
+from apps.wan.models.history import DeniedConnection, LanHost
 from apps.wan.selectors.firewall import age_text, log_panel, rule_hits
 from apps.wan.selectors.lan import LanStatus, Status
 from apps.wan.selectors.pair_lines import rate_text, size_text
@@ -67,7 +67,8 @@ class _Panels:
         yield "networks", self._networks()
         yield from (("dhcp", each) for each in (self._leases(), self._reserved(), self._dns()))
         yield from (
-            ("firewall", each) for each in (self._rules(), self._forwards(), self._helpers(), self._log())
+            ("firewall", each)
+            for each in (self._rules(), self._blocked(), self._forwards(), self._helpers(), self._log())
         )
         if pairs := list(
             self._gateway.pairs_a.select_related("gateway_b__site").order_by("headquarters_rank", "pk")
@@ -238,6 +239,18 @@ class _Panels:
             rows,
             "No port forwards.",
             actions=self._actions(("Add port forward", "forwards/add/")),
+        )
+
+    def _blocked(self) -> SitePanel:
+        entries = self._status.settings.blocked_hosts
+        known = LanHost.objects.filter(gateway=self._gateway, key__in=entries)
+        hosts = {host.key: Cell(str(host), host.get_absolute_url()) for host in known}
+        return SitePanel(
+            "Blocked hosts",
+            ("Address", "Host"),
+            [[Cell(each), hosts.get(each, Cell(""))] for each in entries],
+            "None. Choose Block on a host's page.",
+            actions=self._actions(("Edit blocked hosts", "settings/blocked/")),
         )
 
     def _helpers(self) -> SitePanel:

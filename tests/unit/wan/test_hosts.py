@@ -11,10 +11,11 @@ from apps.wan.agent.telemetry.firewall import BURST_COUNT, PER_SOURCE_COUNT, Fir
 from apps.wan.engine.zones import rule_key
 from apps.wan.models import TunnelEnd, WanLink
 from apps.wan.models.history import DeniedConnection, LanHost
+from apps.wan.models.lan import ZonePolicy
 from apps.wan.tasks import prune_hosts
 from nfvportal.accounts.models import SiteLimit
 from nfvportal.events.models import Event
-from nfvportal.inventory.models import Site
+from nfvportal.inventory.models import Device, Site
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
 from tests.unit.wan.shop_lan import MAC, add, change, device, lan_of, page_of, samples
@@ -89,12 +90,19 @@ def test_the_page_has_what_is_known_of_a_host(admin, host):
     )
 
 
-def test_block_denies_all_addresses_of_a_host(admin, host):
+def test_block_denies_the_mac_address_and_on_an_older_agent_all_ip_addresses(admin, host):
     for age_s, address in ((60, "10.11.1.200"), (0, "10.11.9.107")):  # a former lease, and a static address
         samples(host_mac=MAC, host_address=address, seen_at_s=time.time() - age_s)
     preview = FormPage(admin, f"{host.get_absolute_url()}block/")
-    assert not lan_of().rules
+    assert not lan_of().blocked_hosts
     assert preview.confirm().status == 302
+    assert (lan_of().blocked_hosts, lan_of().rules) == ((MAC,), ())
+    assert not ZonePolicy.objects.exists(), "other sites may share a policy"
+    assert b">blocked<" in admin.get(host.get_absolute_url()).content
+
+    Device.objects.update(agent_version="0.11.0")
+    assert b">blocked<" not in admin.get(host.get_absolute_url()).content
+    FormPage(admin, f"{host.get_absolute_url()}block/").confirm()
     assert {rule.text for rule in lan_of().rules} == {
         f"deny {each} to any" for each in ("10.11.1.107/32", "10.11.9.107/32", "fd00::107/128")
     }

@@ -10,7 +10,6 @@ from pathlib import Path
 from apps.wan.agent.internet.providers import ProviderPath, Providers, provider_tunnels
 from apps.wan.agent.internet.rules import (
     FROM_TUNNEL_MARKS,
-    HEADQUARTERS_MARK,
     TABLE,
     UNTRANSLATED_MARK,
     Networks,
@@ -20,7 +19,7 @@ from apps.wan.agent.internet.rules import (
     headquarters_rules,
 )
 from apps.wan.agent.shared.learned_names import LearnedNames
-from apps.wan.agent.shared.marks import id_of, provider_mark
+from apps.wan.agent.shared.marks import HEADQUARTERS_MARK, id_of, provider_mark
 from apps.wan.agent.shared.part import GatewayState
 from apps.wan.agent.shared.resolvers import ProviderResolvers
 from apps.wan.agent.shared.uplinks import Uplinks, look_around

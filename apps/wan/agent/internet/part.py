@@ -1,10 +1,9 @@
 """Internet access as a part of a gateway."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from apps.wan.agent.internet.access import InternetAccess
-from apps.wan.agent.internet.rules import HEADQUARTERS_MARK
-from apps.wan.agent.shared.marks import LEAST_PORT
+from apps.wan.agent.shared.marks import HEADQUARTERS_MARK, LEAST_PORT
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.shared.uplinks import Uplinks
 from apps.wan.engine.internet_policy import FALLBACK, HEADQUARTERS, LOCAL
@@ -31,6 +30,15 @@ class InternetPart(Part):
             for row in self._access.providers.report
             if isinstance(size := row.get("mtu_bytes"), int)
         }
+
+    async def tighten(self) -> None:
+        """Install the rules before a new default route, which also leads to private networks that are denied."""
+        if (
+            self.state.running
+            and _adds_default_route(self.users())
+            and not _adds_default_route(self.state.running)
+        ):
+            await self.reconcile()
 
     async def reconcile(self) -> None:
         """Install the policies. Without a valid spec, what an earlier run installed stays."""
@@ -66,3 +74,7 @@ class InternetPart(Part):
     async def close(self) -> None:
         """Stop the health checks."""
         await self._access.close()
+
+
+def _adds_default_route(pairs: Iterable[PairSpec]) -> bool:
+    return any(pair.internet and pair.internet.adds_default_route for pair in pairs)

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from apps.wan.agent.shared.marks import HAIRPIN_MARK, PROVIDER_MARKS
+from apps.wan.agent.shared.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS
 from apps.wan.agent.shared.nft import interface_set, matches_of, prefix_set
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
@@ -28,7 +28,6 @@ from nfvportal.linux.numbers import (
 )
 
 TABLE: Final = "nfvportal_wan_internet"
-HEADQUARTERS_MARK: Final = INTERNET_CONNECTIONS[1]
 # Of connections that began without NAT. It cannot be added later, so the agent deletes their conntrack entries.
 UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
 # Of connections from the Internet that came through the first headquarters, and through the others.

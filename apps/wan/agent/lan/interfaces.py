@@ -1,5 +1,6 @@
 """Creates the VLANs and addresses of LAN networks. A file records them, so that the system's are never removed."""
 
+import contextlib
 from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
@@ -11,6 +12,7 @@ from nfvportal.linux.commands import CommandError, run_program
 from nfvportal.linux.neighbours import announce_address
 from nfvportal.linux.netlink import Link, Netlink
 from nfvportal.linux.repairs import record_check
+from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
 
 LOOPBACK: Final = "lo"
 Place = tuple[str, str]
@@ -68,6 +70,13 @@ class LanInterfaces:
             for network in networks
         }
 
+    def release_others(self, kept: Collection[str]) -> None:
+        """Remove our addresses from all other interfaces. Errors as of ``ensure``."""
+        owned = read_json(self._record, {}).get("addresses", ())
+        if gone := {(interface, address) for interface, address in owned if interface not in kept}:
+            for interface, address in gone & _read()[1]:
+                _ip("address", "delete", address, "dev", interface)
+
     def _add(self, places: Iterable[Place]) -> dict[Place, str]:
         failed, self._announced = {}, []
         for interface, address in places:
@@ -121,6 +130,7 @@ def _ensure_link(network: Network, links: dict[str, Link]) -> str:
                 "id",
                 str(network.vlan),
             )
+        _ignore_advertisements(network.device)
         for name in dict.fromkeys((port.name, network.device)):
             if name not in links or not links[name].is_up:
                 _ip("link", "set", "dev", name, "up")
@@ -129,6 +139,16 @@ def _ensure_link(network: Network, links: dict[str, Link]) -> str:
             return "the kernel has no VLAN interfaces (module 8021q)"
         return f"{network.device} cannot be set up: {error.reason}"
     return ""
+
+
+def _ignore_advertisements(interface: str) -> None:
+    """Otherwise any host could become the gateway's IPv6 router. Also remove what the kernel has learned there."""
+    setting = f"net/ipv6/conf/{interface}/accept_ra"
+    if read_sysctl(setting) not in ("", "0"):
+        ensure_sysctl(setting, "0")
+        with contextlib.suppress(CommandError):
+            _ip("-6", "route", "flush", "dev", interface, "protocol", "ra")
+            _ip("-6", "address", "flush", "dev", interface, "dynamic", "mngtmpaddr")
 
 
 def _ip(*words: str) -> None:

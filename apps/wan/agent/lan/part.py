@@ -41,6 +41,11 @@ class NetworksPart(Part):
         self._interfaces = LanInterfaces(context.state_dir)
         self._report: Mapping[str, Mapping[str, object]] = {}
 
+    async def tighten(self) -> None:
+        """Take the addresses from an interface before it loses its zone, and so counts as trusted."""
+        kept = {LOOPBACK, *(each.device for each in self.state.settings.lan.networks)}
+        await asyncio.to_thread(self._interfaces.release_others, kept)
+
     async def reconcile(self) -> None:
         """Keep the interfaces and addresses. A restricted network gets none while its zone is not enforced."""
         state, lan = self.state, self.state.settings.lan

@@ -11,6 +11,8 @@ IS_RESERVED: Final = f"meta mark {RESERVATION_MARKS[0]:#x}-{RESERVATION_MARKS[-1
 LEAST_PORT: Final = 10_000
 PROVIDER_MARKS: Final = f"{INTERNET_CONNECTIONS[LEAST_PORT]:#x}-{INTERNET_CONNECTIONS[-1]:#x}"
 
+# Of Internet connections through the headquarters.
+HEADQUARTERS_MARK: Final = INTERNET_CONNECTIONS[1]
 # Of packets from inside to the public address of a port forward. It selects no routing table.
 HAIRPIN_MARK: Final = INTERNET_CONNECTIONS[4]
 

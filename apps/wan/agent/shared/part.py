@@ -151,6 +151,9 @@ class Part:
         self.context, self.state = context, state
         self.problems: Mapping[int, InvalidInputError] = {}
 
+    async def tighten(self) -> None:
+        """Close what a new spec closes, before an earlier part opens a way to it. Errors as of ``reconcile``."""
+
     async def reconcile(self) -> None:
         """Make the kernel match ``state``. Repeating it changes nothing.
 

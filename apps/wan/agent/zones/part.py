@@ -42,9 +42,9 @@ class ZonesPart(Part):
         self._texts = "", ""
         await asyncio.to_thread(self._install)
 
-    async def preview(self, lan: LanSpec) -> EndedConnections:
+    async def preview(self, lan: LanSpec, internet_modes: list[str] | None) -> EndedConnections:
         """Return the open connections that other LAN settings would end."""
-        return await asyncio.to_thread(ended_connections, self._site(), lan)
+        return await asyncio.to_thread(ended_connections, self._site(), lan, internet_modes)
 
     def _site(self) -> Site:
         state = self.state

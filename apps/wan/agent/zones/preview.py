@@ -1,4 +1,4 @@
-"""Finds the open connections that other LAN settings would end: by a rule, a lost network, or a lost port forward."""
+"""Finds the open connections that other settings would end: by a rule, or a lost network, forward or Internet exit."""
 
 import socket
 import time
@@ -8,13 +8,16 @@ from dataclasses import replace
 from functools import cache
 from typing import Final
 
+from apps.wan.agent.shared.marks import HEADQUARTERS_MARK
 from apps.wan.agent.zones.rules import Site
 from apps.wan.agent.zones.verdicts import GATEWAY, LINK, End, Opened, Policy, reaches
+from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.lan_values import network_of
 from apps.wan.engine.site_prefixes import containing, is_default_route
 from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_ENDED, Ended, EndedConnections, Forward, LanSpec
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.conntrack import DESTINATION_NAT, TCP_ESTABLISHED, connections
+from nfvportal.linux.neighbours import neighbour_macs
 from nfvportal.linux.route_lookup import RouteLookup
 
 WITHIN_S: Final = 5.0
@@ -23,8 +26,11 @@ _NAMES: Final = {1: "icmp", 6: "tcp", 17: "udp", 58: "icmp"}
 _OWN_ROUTES: Final = range(2, 6)
 
 
-def ended_connections(site: Site, lan: LanSpec) -> EndedConnections:
+def ended_connections(site: Site, lan: LanSpec, internet_modes: list[str] | None = None) -> EndedConnections:
     """Return them by client and service, the most numerous first.
+
+    Args:
+        internet_modes: those that stay in use, if Internet access changes. A connection keeps the one that it has.
 
     Raises:
         InvalidInputError: the kernel tracks no connections.
@@ -51,19 +57,21 @@ def ended_connections(site: Site, lan: LanSpec) -> EndedConnections:
         )
 
     @cache
-    def ends(opened: Opened) -> bool:
+    def ends(opened: Opened, mode: str) -> bool:
         is_outside = not before.is_inside(opened.client.address)
         was, stays = (
             any(_forwards(one, opened, is_outside) for one in each.forwards) for each in (site.lan, lan)
         )
         is_lost = (was and not stays) or is_cut_off(opened.client) or is_cut_off(opened.server)
+        if internet_modes is not None and not is_outside and opened.server.interface != GATEWAY:
+            is_lost |= mode not in internet_modes and not before.is_inside(opened.server.address)
         return (is_lost or not after.allows(opened)) and before.allows(opened)
 
     counts, end_s, is_late = Counter[tuple[str, str, str]](), time.monotonic() + WITHIN_S, False
-    for each in _open_connections(site):
+    for each, mode in _open_connections(site):
         if is_late := time.monotonic() > end_s:
             break
-        if ends(each):
+        if ends(each, mode):
             counts[
                 each.client.address, each.server.address, each.protocol + f":{each.port}" * bool(each.port)
             ] += 1
@@ -79,8 +87,8 @@ def _forwards(forward: Forward, opened: Opened, is_outside: bool) -> bool:
     return (is_relayed or is_translated) and is_listed and reaches(forward, opened)
 
 
-def _open_connections(site: Site) -> Iterator[Opened]:
-    """Yield those that the gateway has not opened itself."""
+def _open_connections(site: Site) -> Iterator[tuple[Opened, str]]:
+    """Yield those that the gateway has not opened itself, each with the mode by which it would reach the Internet."""
     links = {link.interface for pair in site.pairs for link in pair.links}
     tunnels = {
         (socket.IPPROTO_UDP, link.tunnel.endpoint, link.tunnel.port)
@@ -96,7 +104,7 @@ def _open_connections(site: Site) -> Iterator[Opened]:
     ]
     near = [each for pair in site.pairs if pair.side == "a" for each in pair.branch_prefixes]
     near += (each for network in site.lan.networks for each in network.prefixes)
-    is_tracking = False
+    is_tracking, macs = False, neighbour_macs()
     with RouteLookup() as routes:
 
         @cache
@@ -106,7 +114,7 @@ def _open_connections(site: Site) -> Iterator[Opened]:
                 return End(address, GATEWAY)
             # Other sites are routed by the source, which this lookup lacks.
             is_far = found.interface in links or (containing(address, far) and not containing(address, near))
-            return End(address, LINK if is_far else found.interface)
+            return End(address, LINK if is_far else found.interface, macs.get((found.interface, address), ""))
 
         for each in connections(family=socket.AF_UNSPEC):
             is_tracking, original, reply = True, each.original, each.reply
@@ -117,6 +125,9 @@ def _open_connections(site: Site) -> Iterator[Opened]:
             ):
                 protocol = _NAMES.get(original.protocol, f"ip:{original.protocol}")
                 public_port = original.destination_port if each.status & DESTINATION_NAT else 0
-                yield Opened(client, end_of(reply.source), protocol, reply.source_port, public_port)
+                opened = Opened(client, end_of(reply.source), protocol, reply.source_port, public_port)
+                yield opened, HEADQUARTERS if each.mark == HEADQUARTERS_MARK else LOCAL
     if not is_tracking:
-        raise InvalidInputError("", "it does not track connections yet")
+        raise InvalidInputError(
+            "", "it does not track connections yet, so its first rule may end any open one"
+        )

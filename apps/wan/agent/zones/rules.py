@@ -25,7 +25,7 @@ from apps.wan.engine.zones import (
     ZoneRule,
 )
 from apps.wan.formats.gateway_spec import SYNC_PORT
-from apps.wan.formats.lan_spec import PROTOCOLS, LanSpec
+from apps.wan.formats.lan_spec import NO_LAN, PROTOCOLS, LanSpec, is_mac
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.linux.nftables import FAMILIES, chain, listed, named_set
 from nfvportal.linux.numbers import (
@@ -80,9 +80,11 @@ class Site:
 
 
 def zone_tables(site: Site, table: str = TABLE) -> str:
-    """Return the tables; empty if nothing is restricted. Under another name they are the guard's, and count nothing."""
-    if not (site.lan.rules or site.lan.devices(INTERNET_ONLY, ISOLATED)):
-        return ""
+    """Return the tables. Under another name they are the guard's, and count nothing."""
+    if not (site.lan.rules or site.lan.blocked_hosts or site.lan.devices(INTERNET_ONLY, ISOLATED)):
+        # The first rule must know who has opened each connection. Any use of conntrack starts the tracking.
+        is_tracking = site.lan != NO_LAN and table == TABLE
+        return f"table inet {table} {{\n{chain('track', '', 'ct state new')}\n}}\n" * is_tracking
     return "".join(
         "\n".join(
             [f"table {family} {table} {{", *_Table(site, version, counts=table == TABLE).parts(), "}\n"]
@@ -188,8 +190,22 @@ class _Table:
             own = listed(each.prefixes[0] for each in self._lan.networks if each.device == device)
             yield f'iifname "{device}" ip saddr != {own} drop comment "the source is not in this network"'
 
+    def _blocks(self, client: _End) -> Iterator[str]:
+        """Only what a host sends has its MAC address."""
+        hosts = self._lan.blocked_hosts
+        if addresses := of_version(self._version, [each for each in hosts if not is_mac(each)]):
+            yield f"{self._ip} {client.address} {listed(addresses)} goto blocked"
+        if client == _SENDER and (macs := list(filter(is_mac, hosts))):
+            for lan in (
+                "iifname @networks",
+                "iifname != @known",
+                f"iifname != @links {self._ip} saddr @inside",
+            ):
+                yield f"{lan} ether saddr {listed(macs)} goto blocked"
+
     def _policy(self, client: _End, server: _End) -> Iterator[str]:
         """Yield the rules for traffic through the gateway: the operator's, and then those of the presets."""
+        yield from self._blocks(client)
         for at, rule in enumerate(self._lan.rules, 1):
             if rule.destination.kind != "gateway":
                 yield from self._rule(at, rule, client, server)

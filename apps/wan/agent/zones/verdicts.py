@@ -21,6 +21,7 @@ class End(NamedTuple):
 
     address: str
     interface: str
+    mac: str = ""
 
 
 class Opened(NamedTuple):
@@ -60,6 +61,10 @@ class Policy:
         is_local = opened.server.interface == GATEWAY
         if is_local and self._is_needed(opened):
             return True
+        if not is_local and not {opened.client.address, opened.client.mac}.isdisjoint(
+            self._lan.blocked_hosts
+        ):
+            return False
         for rule in self._lan.rules:
             if (rule.destination.kind == "gateway") == is_local and self._applies(rule, opened):
                 return rule.action == "allow"
