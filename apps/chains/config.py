@@ -1,19 +1,28 @@
 """Configuration sections of ``chains``: NF types, attachment points, and chains with whether they are deployed."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property
 from typing import Any
 
-from django.db.models import QuerySet
+from django.db.models import Q, QuerySet
 from rest_framework import serializers
 
 from apps.chains.api.appliance_views import ApplianceSerializer
 from apps.chains.api.attachment_views import AttachmentPointSerializer
 from apps.chains.api.rule_set_views import RuleSetSerializer, SignatureOverrideSerializer
 from apps.chains.api.serializers import ChainBodySerializer, NfTypeBodySerializer
+from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import declared_profile, definition_of
-from apps.chains.models import Appliance, AttachmentPoint, Chain, NfType, RuleSet, SignatureOverride
+from apps.chains.models import (
+    Appliance,
+    AttachmentPoint,
+    Chain,
+    Deployment,
+    NfType,
+    RuleSet,
+    SignatureOverride,
+)
 from apps.chains.seeds import builtin_types
 from apps.chains.selectors.appliances import deployments_using
 from apps.chains.services.appliances import appliance_delete, appliance_save, default_type_fields
@@ -35,13 +44,16 @@ from apps.chains.services.nf_types import (
     nf_type_update,
 )
 from apps.chains.services.rule_sets import override_delete, override_save, rule_set_delete, rule_set_save
+from apps.chains.services.setting_alarms import matching_by_name
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.accounts.access import Role
 from nfvportal.accounts.sealing import SECRET
+from nfvportal.config.models import ChangeRecord
 from nfvportal.config.schema import object_schema
 from nfvportal.config.section import Data, Edit, FieldPath, Section
 from nfvportal.inputs.values import parse_flag
 from nfvportal.inventory.kernel_needs import kernel_warnings
+from nfvportal.inventory.models import Device
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.pages.form_layout import Step
 
@@ -126,6 +138,7 @@ class AttachmentPoints(Section):
     site_paths = ("device__site",)
     bulk_path = "device__site"
     individual = ("variables",)
+    address_fields = ("variables", "server_prefixes")
     manual = "chains/guide.md#add-the-attachment-point"
     fixed = ("device",)
     port_fields = ("lan_interface", "wan_interface", "other_interfaces")
@@ -281,6 +294,8 @@ class Chains(Section):
     reads, writes = Role.VIEWER, Role.OPERATOR
     editor = "/chains/new/"
     loses = "versions, plans and measurements"
+    labels = {"nfs": "Network functions"}
+    address_fields = ("match", "nfs")
 
     def rows(self) -> QuerySet[Chain]:
         """Return all chains but the managed ones, which follow from their owners' configuration."""
@@ -343,6 +358,37 @@ class Chains(Section):
         }
         return schema
 
+    def sites_of(self, pks: Collection[Any]) -> list[tuple[Any, int]]:
+        """A chain is at the site of the attachment point that it names, and where it is installed."""
+        named = dict(Chain.objects.filter(pk__in=pks).values_list("pk", "definition__attachment"))
+        rows = Deployment.objects.filter(chain__in=pks, is_installed=True).values_list("chain", "device_ids")
+        installed = [(pk, ids[CLASSIFIER]) for pk, ids in rows]
+        devices = Device.objects.filter(
+            Q(name__in=named.values()) | Q(pk__in=[each for _, each in installed])
+        )
+        sites = {key: site for *keys, site in devices.values_list("name", "pk", "site") for key in keys}
+        return [(pk, sites[device]) for pk, device in (*named.items(), *installed) if device in sites]
+
+    def readdressed(self, row: Chain, values: Data) -> Data:
+        """Also deploy the new version, if the current one is live."""
+        return values | {"deployed": True} if deployment_state(row) else values
+
+    def follow_rename(self, section: str, old: Data, name: str) -> list[Edit]:
+        """Refuse to take a network out of a live chain, which could follow only with its next deployment."""
+        if section == "wan.networks" and (chains := _chains_left(old["gateway"], old["name"], name.lower())):
+            raise InvalidInputError(
+                "name", f"Add this name to the match of the chain {chains[0]}, and apply that first."
+            )
+        return []
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of live chains that lose a network."""
+        for each in records:
+            if each.section == "wan.networks" and (old := each.before.get("name")):
+                for chain in _chains_left(each.key[0], old, each.after.get("name", "")):
+                    yield f"The chain {chain} matches the network {old}, which no longer exists."
+
     def _warn_unless_live(self, chain: Chain) -> None:
         if deployment_state(chain) is None:
             self.warnings.append(
@@ -356,3 +402,11 @@ class Chains(Section):
     def page_of(self, row: Chain) -> str:
         """Return its editor."""
         return f"/chains/{row.name}/"
+
+
+def _chains_left(gateway: str, old: str, new: str) -> list[str]:
+    """Return the live chains that match a gateway's network by its old name only."""
+    ids = list(Device.objects.filter(name=gateway).values_list("pk", flat=True))
+    rows = matching_by_name().filter(device_ids__classifier__in=ids)
+    names = {row.chain.name: row.plan.content["match"]["networks"] for row in rows}
+    return [chain for chain, networks in names.items() if old in networks and new not in networks]

@@ -1,12 +1,16 @@
-"""Which LAN networks an attachment point inspects.
+"""Which ports the app uses, and which LAN networks an attachment point inspects.
 
 Networks are left out by name, so one that is new or renamed is inspected.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
-from apps.chains.models import AttachmentMode, AttachmentPoint
+from apps.chains.models import Appliance, AttachmentMode, AttachmentPoint
+from nfvportal.inventory.models import Device
+from nfvportal.inventory.ports import port_conflict
 from nfvportal.inventory.site_networks import routed_networks
+from nfvportal.plugins import PortUse
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,9 +21,37 @@ class Coverage:
     skipped: dict[str, str]
 
 
+def _bridged_ports(point: AttachmentPoint) -> list[PortUse]:
+    names = (point.lan_interface, point.wan_interface) if point.mode == AttachmentMode.TRANSPARENT else ()
+    return [PortUse(name, "belongs to a transparent attachment point", is_exclusive=True) for name in names]
+
+
+def bridging_conflict(point: AttachmentPoint) -> PortUse | None:
+    """Return another app's use of a port that a transparent attachment point would bridge."""
+    ports = _bridged_ports(point)
+    return port_conflict(point.device, ports, app="chains") if ports else None
+
+
+def mode_of(point: AttachmentPoint) -> str:
+    """Return the mode in force. Releases up to 0.11 accepted a transparent one on a gateway's own ports."""
+    return AttachmentMode.ROUTED if bridging_conflict(point) else point.mode
+
+
+def port_uses(device: Device) -> Iterator[PortUse]:
+    """Yield the ports of a device's transparent attachment point, and those of its appliances."""
+    point = (
+        AttachmentPoint.objects.filter(device=device).first() if "chains.classifier" in device.roles else None
+    )
+    if point and not bridging_conflict(point):
+        yield from _bridged_ports(point)
+    for row in Appliance.objects.filter(device=device) if "chains.server" in device.roles else ():
+        for name in filter(None, (row.lan_interface, row.wan_interface)):
+            yield PortUse(name, f"belongs to the appliance {row.name}", is_exclusive=True)
+
+
 def coverage_of(point: AttachmentPoint) -> Coverage:
     """Return what an attachment point covers. Networks on one interface are inspected together."""
-    if point.mode != AttachmentMode.ROUTED:
+    if mode_of(point) != AttachmentMode.ROUTED:
         return Coverage([point.lan_interface], {})
     networks = routed_networks(point.device)
     chosen = [

@@ -6,6 +6,7 @@ from typing import Any
 from django import forms
 from django.urls import reverse
 
+from apps.chains.coverage import mode_of
 from apps.chains.models import AttachmentMode, AttachmentPoint, FailurePolicy
 from apps.chains.services import rollouts
 from apps.chains.services.attachments import EDITABLE, attachment_needs, attachment_save, roles_remove
@@ -73,7 +74,13 @@ class AttachmentForm(GuidedForm):
         initial=True,
         help_text="Otherwise they run on separate chain servers.",
     )
-    mode = forms.ChoiceField(choices=AttachmentMode.choices, required=False)
+    mode = forms.ChoiceField(
+        choices=[
+            ("", "Automatic (routed on a WAN gateway's ports, else transparent)"),
+            *AttachmentMode.choices,
+        ],
+        required=False,
+    )
     lan_interface = forms.CharField(
         label="LAN interface",
         max_length=15,
@@ -154,10 +161,14 @@ class AttachmentForm(GuidedForm):
         if self.initial.get("runs_functions") and not is_local:
             roles_remove(device=device, roles=[SERVER_ROLE], actor=actor)
         fields = {name: data[name] for name in EDITABLE}
+        ports = {name: data[name] for name in ("lan_interface", "wan_interface")}
+        fields["mode"] = data["mode"] or mode_of(AttachmentPoint(device=device, **ports))
         defaults = (
-            AttachmentPoint(wan_interface="") if data["mode"] == AttachmentMode.ROUTED else AttachmentPoint()
+            AttachmentPoint(wan_interface="")
+            if fields["mode"] == AttachmentMode.ROUTED
+            else AttachmentPoint()
         )
-        for name in ("mode", "lan_interface", "wan_interface", "on_failure"):
+        for name in ("lan_interface", "wan_interface", "on_failure"):
             fields[name] = fields[name] or getattr(defaults, name)
         attachment_save(point=attachment_of(device), fields=fields, actor=actor)
         notes = [] if is_local else [_FABRIC.format("chain servers")]

@@ -138,6 +138,7 @@ MANIFEST = AppManifest(
         ),
         "chains.offload": KernelNeed("Flow offload", ["tc_bpf"]),
     },
+    port_uses="apps.chains.coverage:port_uses",
     site_networks="apps.chains.selectors.ownership:site_networks",
     agent_modules=[
         "apps.chains.agent",
@@ -319,6 +320,13 @@ MANIFEST = AppManifest(
             "control",
             "start requested deployments, and fail those whose job has ended",
             when="apps.chains.tasks:reconcile_work",
+        ),
+        Periodic(
+            "chains.check_settings",
+            30,
+            "control",
+            "warn of settings that contradict a gateway's networks",
+            when="apps.chains.tasks:check_settings_work",
         ),
         Periodic("chains.update_rule_sets", 30, "control", "fetch the rule sets that are due"),
         Periodic(

@@ -10,7 +10,7 @@ from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance, Server
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.nfs.shipped import shipped_attachment, shipped_types
-from apps.chains.engine.plane.compile import compile_plan
+from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.engine.plane.shim import PATH_MAX
 from apps.chains.engine.streams.profile import with_reassembly
@@ -23,10 +23,11 @@ from apps.chains.formats.plan_json import (
     profile_to_json,
     service_from_json,
 )
-from apps.chains.models import Appliance, Chain, ChainRevision, NfType, Plan
+from apps.chains.models import Appliance, Chain, ChainRevision, Deployment, NfType, Plan
 from nfvportal.accounts.sealing import with_open_secrets, without_secrets
 from nfvportal.inputs.records import read_record
 from nfvportal.inventory.models import Device, Link
+from nfvportal.inventory.site_networks import network_prefixes
 
 FABRIC: Final = "fabric"
 # What a server offers when its agent does not say.
@@ -115,7 +116,17 @@ def rule_of(chain: Chain, plan: Plan) -> Rule:
         chain.path or PATH_MAX + 1,
         is_managed=managed is not None,
         is_stacked=managed is not None and not managed.skips_site_chain,
+        site_networks=_networks_at(plan) if "networks" in content.get("match", {}) else {},
     )
+
+
+def _networks_at(plan: Plan) -> dict[str, list[str]]:
+    """An installed plan knows its classifier also after a rename."""
+    ids = Deployment.objects.filter(plan=plan, is_installed=True).values_list("device_ids", flat=True).first()
+    device = Device.objects.filter(
+        **{"pk": ids[CLASSIFIER]} if ids else {"name": plan.content["attachment"]}
+    ).first()
+    return network_prefixes(device) if device else {}
 
 
 def planned_root(plan: Plan) -> Node:

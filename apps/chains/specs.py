@@ -6,15 +6,17 @@ made; a deployment knows which devices those are (``device_ids``), so a device m
 
 import hashlib
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from django.db.models import Q
 from django.template.defaultfilters import pluralize
 
-from apps.chains.coverage import coverage_of
+from apps.chains.coverage import coverage_of, mode_of
+from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.analysis.pairs import decrements_ttl
+from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.directions import device_params
@@ -67,6 +69,7 @@ STACKING_SINCE: Final = (0, 9)
 REPLIES_SINCE: Final = (0, 10)
 RULE_SETS_SINCE: Final = (0, 10)
 STANDBY_SINCE = OTHER_INTERFACES_SINCE = SEGMENTS_SINCE = (0, 11)
+TRACKING_SINCE: Final = (0, 12)
 _PARAMETERS_OF_0_11: Final = ("blocks_quic", "checks_backends", "collector", "drop_rules", "drop_severity")
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
@@ -121,7 +124,8 @@ class Installed:
     names: tuple[str, ...]
     nfs: tuple[dict[str, Any], ...]
     split: SplitSpec | None
-    replies: tuple[dict[str, Any], ...] = ()
+    matches: Sequence[tuple[Rule, Mapping[str, Any]]] = ()
+    is_return: bool = False
     segments: tuple[Segment, ...] = ()
     is_current: bool = True  # no agent of it is older than ``SEGMENTS_SINCE``
 
@@ -165,12 +169,8 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     spec = ClassifierSpec(
         **_fabric_spec(device, CLASSIFIER_ROLE),
         **_attachment_spec(point, device),
-        rules=tuple(
-            _rule_spec(row, rule_of(row.chain, row.deployment.plan).match)
-            for row in active
-            if not row.replies
-        ),
-        return_rules=tuple(_rule_spec(row, match) for row in active for match in row.replies),
+        rules=_rule_specs(row for row in active if not row.is_return),
+        return_rules=_rule_specs(row for row in active if row.is_return),
         paths=tuple(
             replace(
                 _path_spec(row, fabric, device),
@@ -182,15 +182,28 @@ def classifier_spec(device: Device) -> dict[str, Any]:
         ),
         active={row.path: row.deployment.epoch for row in active},
         addresses=addresses,
-        has_standby=point.mode == AttachmentMode.ROUTED
+        has_standby=mode_of(point) == AttachmentMode.ROUTED
         and Device.objects.filter(standby_for=principal).exists(),
         trace=Trace(traced.path or 0, traced.trace_nonce) if traced else None,
     )
     return write_record(spec)
 
 
-def _rule_spec(row: Installed, match: Mapping[str, Any]) -> RuleSpec:
-    return RuleSpec(row.path, match, rule_of(row.chain, row.deployment.plan).is_stacked)
+def _rule_specs(rows: Iterable[Installed]) -> tuple[RuleSpec, ...]:
+    ranked = [
+        (rule.rank, RuleSpec(row.path, match, rule.is_stacked)) for row in rows for rule, match in row.matches
+    ]
+    return tuple(spec for _, spec in sorted(ranked, key=lambda each: each[0]))
+
+
+def matches_of(
+    rule: Rule, chain: EngineChain, types: Mapping[str, str], *, is_return: bool
+) -> list[tuple[Rule, Mapping[str, Any]]]:
+    """Return the matches of a chain's forward or return path, each with the rule whose rank it has."""
+    running = [Running(types.get(nf.type, ""), nf.params, nf.profile) for nf in chain.nfs]
+    if is_return:
+        return [(part, match) for part in rule.parts for match in replies_to(part.match, running)]
+    return [(part, part.match) for part in rule.parts]
 
 
 def can_stack(classifier: Device) -> bool:
@@ -216,6 +229,7 @@ def _attachment_spec(point: AttachmentPoint, device: Device) -> dict[str, Any]:
     """
     spec: dict[str, Any] = {"ingress": point.lan_interface, "egress": point.wan_interface}
     options = {name: getattr(point, name) for name in ("mode", "on_failure", "propagates_link_state")}
+    options["mode"] = mode_of(point)
     is_plain = all(value == getattr(AttachmentPoint(), name) for name, value in options.items())
     if not is_plain and device.is_agent_older(ATTACHMENTS_SINCE):
         raise InvalidInputError("", f"update the agent of {device.name} to use these attachment options")
@@ -223,6 +237,8 @@ def _attachment_spec(point: AttachmentPoint, device: Device) -> dict[str, Any]:
         if device.is_agent_older(OTHER_INTERFACES_SINCE):
             raise InvalidInputError("", f"update the agent of {device.name} to inspect several networks")
         options["other_ingress"] = tuple(others)
+    if point.covers_all_networks and options["mode"] == AttachmentMode.ROUTED:
+        options["skipped_networks"] = tuple(point.skipped_networks)
     return spec | options if point.pk else spec
 
 
@@ -414,12 +430,14 @@ def _directions(row: Deployment, types: Mapping[str, str], is_current: bool) -> 
     there = Installed(
         row.chain, row, path, forward, names, nfs, split, segments=segments, is_current=is_current
     )
-    yield there
+    rule = rule_of(row.chain, row.plan)
+    yield replace(there, matches=matches_of(rule, chain, types, is_return=False))
     if table := return_table(chain, *(root for root, _ in planned_routes(row.plan))):
-        running = [Running(types.get(nf.type, ""), nf.params, nf.profile) for nf in chain.nfs]
-        replies = tuple(replies_to(rule_of(row.chain, row.plan).match, running))
+        matches = matches_of(rule, chain, types, is_return=True)
         table, segments = split_table(table, ports)
-        yield replace(there, path=return_number(path), table=table, replies=replies, segments=segments)
+        yield replace(
+            there, path=return_number(path), table=table, matches=matches, is_return=True, segments=segments
+        )
 
 
 def _nf_settings(nf: NfInstance, implementation: str, instances: Sequence[object]) -> dict[str, Any]:
@@ -465,7 +483,7 @@ def _nf_spec(row: Installed, index: int, route: int) -> NfSpec:
         instance_name(row.chain.name, row.names[index], route),
         path=row.chain.path or 0,
         indexes={row.deployment.epoch: index},
-        return_path=row.path if row.replies else 0,
+        return_path=row.path if row.is_return else 0,
         route=route,
         **settings,
     )
@@ -500,7 +518,7 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> PathSpec:
         peers={name: mac_of(f"peers.{name}", mac) for name, mac in sorted(macs.items()) if mac},
         groups={group.operator: mac_of("groups", group.mac) for group in groups},
         timeout_us=TIMEOUT_US,
-        is_return=bool(row.replies),
+        is_return=row.is_return,
         split=row.split,
         keeps_awake=row.deployment.plan.content.get("keeps_awake", False),
         may_reply=bool(repliers),

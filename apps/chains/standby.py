@@ -1,6 +1,6 @@
 """Chains on a gateway's standby; see ``nfvportal.plugins.OnStandby``."""
 
-from apps.chains.coverage import coverage_of
+from apps.chains.coverage import coverage_of, mode_of
 from apps.chains.mapping import planned_chain
 from apps.chains.models import AttachmentMode, Deployment, FailurePolicy
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, SWITCH_ROLE, attachment_of, can_stand_by
@@ -16,7 +16,7 @@ def applies(device: Device, standby: Device) -> bool:
     Raises:
         InvalidInputError: chains are deployed on the standby itself.
     """
-    if CLASSIFIER_ROLE not in device.roles or attachment_of(device).mode != AttachmentMode.ROUTED:
+    if CLASSIFIER_ROLE not in device.roles or mode_of(attachment_of(device)) != AttachmentMode.ROUTED:
         return False
     if {CLASSIFIER_ROLE, SERVER_ROLE}.intersection(standby.roles) and _peers_of(standby):
         raise InvalidInputError(

@@ -24,6 +24,7 @@ from apps.chains.services import (
     nf_reports,
     rule_set_job,
     scaling,
+    setting_alarms,
     telemetry,
 )
 from nfvportal.alarms.models import Alarm
@@ -102,6 +103,21 @@ def reconcile_work(_now: Expression) -> Work:
         DeploymentRequest.objects.all(),
         ManagedChain.objects.all(),
         Alarm.objects.filter(kind=manifest_alarms.MANIFEST_INVALID, lasts=True),
+    ]
+
+
+@shared_task(name="chains.check_settings")
+def check_settings() -> None:
+    """Compare attachment points and matches with their gateways' networks."""
+    setting_alarms.settings_check()
+
+
+def check_settings_work(_now: Expression) -> Work:
+    """Transparent attachment points, chains that name networks, and alarms about either."""
+    return [
+        setting_alarms.TRANSPARENT.all(),
+        setting_alarms.matching_by_name(),
+        Alarm.objects.filter(kind__in=setting_alarms.KINDS, lasts=True),
     ]
 
 

@@ -27,6 +27,7 @@ from apps.chains.formats.plan_diff import plan_diff
 from apps.chains.formats.standard_names import with_standard_names
 from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, Deployment, Plan
+from apps.chains.selectors.ended_connections import ended_by
 from apps.chains.services import deployments
 from apps.chains.services.plans import plan_what_if
 from nfvportal.jobs.api.serializers import JobSerializer
@@ -140,6 +141,13 @@ class PlanViewSet(ReadViewSet):
             raise InvalidInputError("against", "both plans must be feasible")
         diff = plan_diff(before.content, after.content)
         return Response({"plan": after.pk, "against": before.pk, **diff})
+
+    @extend_schema(responses=OpenApiTypes.OBJECT, filters=False)
+    @action(detail=True, pagination_class=None, url_path="ended-connections")
+    def ended_connections(self, request: Request, pk: int) -> Response:
+        """Return the open ``connections`` that the plan's header rules would end. ``unknown`` says why more might."""
+        check_filters(request, (), paged=False)
+        return Response(ended_by(self.get_object()))
 
     @extend_schema(request=None, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])

@@ -106,6 +106,11 @@ class NfSerializer(serializers.Serializer[Any]):
 class MatchSerializer(serializers.Serializer[Any]):
     """Selects the chain's packets. An omitted field matches everything."""
 
+    networks = serializers.ListField(
+        child=serializers.CharField(),
+        required=False,
+        help_text="instead of `src`: the site's networks, by name",
+    )
     src = serializers.CharField(required=False)
     dst = serializers.CharField(required=False)
     proto = serializers.ChoiceField(choices=list(PROTOCOLS), required=False)

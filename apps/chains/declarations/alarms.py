@@ -215,6 +215,25 @@ ALARMS = {
         description="A chain with higher precedence matches all traffic of this live chain. "
         "Change the match or the priority of one of them.",
     ),
+    "chains.runs_routed": AlarmKind(
+        "Attachment point runs as routed",
+        "warning",
+        0,
+        0,
+        "/chains/fabric/devices/",
+        flaps=0,
+        description="A transparent attachment point would bridge a WAN gateway's own ports, so it runs in routed mode. "
+        "Set that mode, or give it other ports.",
+    ),
+    "chains.network_missing": AlarmKind(
+        "Chain names a missing network",
+        "warning",
+        0,
+        0,
+        "/chains/{chain}/",
+        flaps=0,
+        description="A network in a live chain's match was renamed or deleted. Under a new name, it skips the chain.",
+    ),
     "chains.site_chain_bypassed": AlarmKind(
         "Site's chain bypassed",
         "warning",

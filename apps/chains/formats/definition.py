@@ -29,6 +29,7 @@ from apps.chains.formats.user_values import (
     params_normalised,
     ports_of,
 )
+from nfvportal.inputs.notations import list_items
 from nfvportal.inputs.values import parse_choice
 from nfvportal.lib.checks import fields_of, list_of, nested_at_most, number_of, text_of, whole_of
 from nfvportal.lib.errors import InvalidInputError
@@ -70,6 +71,7 @@ class NfJson(TypedDict):
 class MatchJson(TypedDict, total=False):
     """Which packets take the chain; what is left out matches everything."""
 
+    networks: list[str]
     src: str
     dst: str
     proto: str
@@ -118,11 +120,14 @@ def definition_parse(data: object) -> Definition:
         raise InvalidInputError("name", f"must not be one of {', '.join(sorted(NAMES_TAKEN))}")
     nfs = list_of("nfs", fields["nfs"], 1, NFS_MAX, "network functions")
     slo, attachment, origin = (fields.get(key) for key in ("slo_p99_ms", "attachment", "copy_of"))
+    match = _match(fields.get("match", {}))
+    if "networks" in match and not attachment:
+        raise InvalidInputError("attachment", "is required to match networks by name")
     return {
         "name": name,
         "title": text_of("title", fields.get("title", ""), 200),
         "nfs": _unique_names("nfs", [_nf(f"nfs[{index}]", nf) for index, nf in enumerate(nfs)]),
-        "match": _match(fields.get("match", {})),
+        "match": match,
         "rate_pps": packet_rate_of("rate_pps", fields["rate_pps"], 0.001, 1e9),
         "packet_bytes": number_of("packet_bytes", fields.get("packet_bytes", 724.0), 64, 9216),
         "slo_p99_ms": None if slo is None else number_of("slo_p99_ms", slo, 0.001, 60_000),
@@ -191,8 +196,13 @@ def _nf(field: str, data: object) -> NfJson:
 
 
 def _match(data: object) -> MatchJson:
-    fields = fields_of("match", data, optional=("src", "dst", "proto", "dst_port"))
+    fields = fields_of("match", data, optional=("networks", "src", "dst", "proto", "dst_port"))
     match: MatchJson = {}
+    if names := fields.get("networks"):
+        if fields.get("src"):
+            raise InvalidInputError("match.networks", "replaces match.src: give only one of them")
+        listed = list_of("match.networks", list_items(names) if isinstance(names, str) else names, 1, 16)
+        match["networks"] = sorted({text_of("match.networks", each, 32, 1).lower() for each in listed})
     if fields.get("src"):
         match["src"] = prefix_parse("match.src", fields["src"])
     if fields.get("dst"):

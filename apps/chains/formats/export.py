@@ -18,6 +18,7 @@ from apps.chains.engine.openflow.steering import GROUP_FIRST, PRIORITY, cookie_o
 from apps.chains.engine.plane.steering import Group, switch_groups
 from apps.chains.formats.chain_file import chain_file_write
 from apps.chains.formats.definition import Definition, MatchJson
+from nfvportal.lib.errors import InvalidInputError
 
 FORMATS: Final = ("yaml", "tosca", "networking-sfc")
 CONTENT_TYPES: Final = {
@@ -139,6 +140,8 @@ def _openflow_commands(mac: str, number: int, members: Sequence[str]) -> list[st
 
 def _entries(match: MatchJson) -> list[dict[str, Any]]:
     """Return one entry per destination port: both formats know ranges, not sets."""
+    if "networks" in match:
+        raise InvalidInputError("match.networks", "this format needs a source prefix instead of names")
     base: dict[str, Any] = {name: value for name, value in match.items() if name != "dst_port"}
     return [{**base, "port": port} for port in match.get("dst_port", [])] or [base]
 

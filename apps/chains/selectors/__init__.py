@@ -1,6 +1,6 @@
 """Reads of ``chains``: rows to the shapes of ``apps/chains/events.py``."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, cast
 
@@ -12,6 +12,8 @@ from django.utils import timezone
 from apps.chains.engine.analysis.overlap import ports_shared
 from apps.chains.engine.catalogue import FOR_TESTS, HAZARDS
 from apps.chains.engine.nfs.nat import Nat
+from apps.chains.engine.plane.compile import CLASSIFIER
+from apps.chains.engine.plane.return_path import functions_back
 from apps.chains.events import (
     AlarmData,
     ChainData,
@@ -45,9 +47,11 @@ from apps.chains.models import (
     Plan,
 )
 from apps.chains.selectors.attachments import deployments_beside
+from apps.chains.specs import TRACKING_SINCE
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import about_filter, alarm_list
 from nfvportal.events.models import Event
+from nfvportal.inventory.models import Device
 
 ALARMS_SHOWN = 20
 HISTORY_WINDOW = timedelta(minutes=5)
@@ -195,10 +199,21 @@ def overlaps_of(plan: Plan) -> list[str]:
     """Return with which live chains a plan would share packets or public ports, and who gets them, in words."""
     if not plan.is_feasible:
         return []
-    own = rule_of(plan.chain, plan)
     live = deployments_beside(plan).filter(is_active=True).select_related("chain__managed", "plan")
-    found = [own.words_beside(rule_of(row.chain, row.plan)) for row in live.order_by("chain__name")]
-    return [words for words in found if words] + ports_shared_of(plan)
+    found = [text for row in live.order_by("chain__name") for text in _precedence(plan, row)]
+    missing = [f"There is no network {name}" for name in rule_of(plan.chain, plan).missing_networks]
+    return missing + found + ports_shared_of(plan)
+
+
+def _precedence(plan: Plan, other: Deployment) -> Iterator[str]:
+    pairs = (rule_of(plan.chain, plan), plan), (rule_of(other.chain, other.plan), other.plan)
+    (first, winner), (second, loser) = sorted(pairs, key=lambda each: each[0].rank)
+    if words := first.words_beside(second):
+        yield f"{words}; that traffic skips {', '.join(nf.name for nf in planned_chain(loser).nfs)} of {second.chain}"
+        if functions_back(planned_chain(loser)) and not functions_back(planned_chain(winner)):
+            for device in Device.objects.filter(pk=other.device_ids[CLASSIFIER]):
+                if device.is_agent_older(TRACKING_SINCE):
+                    yield f"{second.chain} may drop its replies until the agent of {device.name} is updated"
 
 
 def ports_shared_of(plan: Plan) -> list[str]:

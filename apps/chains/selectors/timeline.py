@@ -9,30 +9,48 @@ from django.db.models import Avg, F, FloatField, Func, Q, QuerySet, Sum
 from django.urls import reverse
 from django.utils import timezone
 
-from apps.chains.models import ChainMinute
+from apps.chains.models import ChainMinute, Deployment, DeploymentStatus
 from apps.chains.selectors.alerts import ALERT, alert_data
 from nfvportal.accounts.access import AnyUser, Role, has_role
 from nfvportal.events.models import Event
 from nfvportal.inventory.models import Site
 from nfvportal.pages.durations import duration_text
 from nfvportal.plugins import Cell, Finding, Period, Series, SiteHistory, SitePanel, Track
-from nfvportal.plugins.timeline import minute_runs
+from nfvportal.plugins.timeline import Mark, minute_runs
 
 # A minute is overloaded from this share and number of lost packets, or this mean of the seconds' p99 latency.
 LOST_SHARE, LOST_COUNT, LATENCY_US = 0.01, 20, 100_000
-MAX_CHAINS, ALERTS_SHOWN = 8, 50
+MAX_CHAINS, MAX_MARKS, ALERTS_SHOWN = 8, 100, 50
 ALERT_COLUMNS: Final = ("Time", "Signature", "Severity", "Source", "Destination", "Action", "Chain")
 
 
 def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[str]) -> SiteHistory:
-    """Return the latency, the losses and the overloads of the chains that were attached at a site."""
+    """Return the latency, losses, deployments and overloads of the chains that were attached at a site."""
     del addresses
     if not has_role(user, Role.VIEWER):
         return SiteHistory()
     minutes = ChainMinute.objects.filter(
         site=site, minute__gt=period.since - timedelta(minutes=1), minute__lt=period.until
     )
-    return SiteHistory(list(_tracks(minutes, period)), findings=list(_overloads(minutes)))
+    return SiteHistory(list(_tracks(minutes, period)), list(_marks(site, period)), list(_overloads(minutes)))
+
+
+def _marks(site: Site, period: Period) -> Iterator[Mark]:
+    here = Deployment.objects.filter(
+        device_ids__classifier__in=list(site.devices.values_list("pk", flat=True))
+    )
+    for rows, column, verb in (
+        (here, "live_at", "deployed"),
+        (here.filter(status=DeploymentStatus.REMOVED), "ended_at", "undeployed"),
+    ):
+        within = rows.filter(**{f"{column}__range": (period.since, period.until)})
+        for name, version, at in within.values_list("chain__name", "plan__chain_version", column)[:MAX_MARKS]:
+            yield Mark(
+                "Change",
+                at.timestamp(),
+                f"Chain {name}, version {version}, {verb}",
+                reverse("chain", args=[name]),
+            )
 
 
 def _tracks(minutes: QuerySet[ChainMinute], period: Period) -> Iterator[Track]:

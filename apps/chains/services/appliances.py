@@ -20,8 +20,10 @@ from apps.chains.services.nf_types import appliance_declaration
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
 from nfvportal.audit.journal import recorded
 from nfvportal.audit.services import audit_record
+from nfvportal.inventory.ports import ports_check
 from nfvportal.inventory.services import Actor, fields_clean, validation_reported
 from nfvportal.lib.errors import InvalidInputError
+from nfvportal.plugins import PortUse
 
 EDITABLE: Final = (
     "name", "nf_type", "kind", "device", "lan_interface", "wan_interface",
@@ -127,6 +129,7 @@ def _check_interfaces(row: Appliance) -> None:
             used[name] = "is reserved for the agent"
         if name in used:
             raise InvalidInputError(field, f"{name} on {device.name} {used[name]}")
+        ports_check(field, device, [PortUse(name, is_exclusive=True)], app="chains")
 
 
 def _type_ensure(row: Appliance) -> None:

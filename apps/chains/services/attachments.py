@@ -7,6 +7,7 @@ from typing import Any, Final
 from django.db import transaction
 from django.db.models import Q
 
+from apps.chains.coverage import bridging_conflict
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import prefix_parse
 from apps.chains.formats.device_spec import MAC_ADDRESS, OTHER_INTERFACES_MAX
@@ -64,6 +65,12 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
     before = _edited(point) if point.pk else None
     for name, value in fields.items():
         setattr(point, name, value)
+    if use := bridging_conflict(point):
+        if fields.get("mode"):
+            raise InvalidInputError(
+                "mode", f"must be routed: {use.port} {use.purpose}, and must not be bridged"
+            )
+        point.mode, point.propagates_link_state = AttachmentMode.ROUTED, False
     if before is None and point.mode == AttachmentMode.ROUTED and "wan_interface" not in fields:
         point.wan_interface = ""
     prefixes = list_of("server_prefixes", point.server_prefixes, 0, SERVER_PREFIXES_MAX)

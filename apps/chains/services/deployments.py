@@ -17,7 +17,7 @@ from django.utils import timezone
 
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_MAX
-from apps.chains.mapping import as_declared, planned_chain, planned_table
+from apps.chains.mapping import as_declared, planned_chain, planned_table, rule_of
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentStatus, HopLatest, NfType, Plan
 from apps.chains.selectors import ports_shared_of
 from apps.chains.selectors.appliances import instances_for
@@ -75,6 +75,9 @@ def plan_check(plan: Plan) -> dict[str, int]:
     if shared := ports_shared_of(plan):
         raise InvalidInputError("plan", shared[0])
     devices = _devices_of(plan)
+    if not (rule := rule_of(plan.chain, plan)).parts:
+        known = ", ".join(rule.site_networks) or "it has none"
+        raise InvalidInputError("match.networks", f"must match a network of the attachment point ({known})")
     instances_for(plan, devices)
     return devices
 

@@ -6,7 +6,7 @@ import { openLive } from "../live_status.js";
 import { failureWords } from "../rest.js";
 import { reveal } from "../tabs.js";
 import { AlertsPanel } from "./alerts_panel.js";
-import { apply, chainDelete, nfTypes, plan, planGet, remove, rollback, trace, verify } from "./api.js";
+import { apply, chainDelete, endedConnections, nfTypes, plan, planGet, remove, rollback, trace, verify } from "./api.js";
 import { followBaseline } from "./baseline.js";
 import { showBranches, showHistory, showSpread } from "./charts.js";
 import { showHistograms } from "./histograms.js";
@@ -87,6 +87,17 @@ async function askApply(planId, version) {
   dialog.returnValue = "";
   dialog.onclose = () => dialog.returnValue === "yes" && runApply(planId);
   dialog.showModal();
+  await showEnded(find(".confirm-ended", dialog), planId);
+}
+
+async function showEnded(holder, planId) {
+  const summary = make("p", null, "Asking the attachment point for its open connections …");
+  const list = make("ul", null);
+  holder.replaceChildren(summary, list);
+  const { connections = [], unknown } = await endedConnections(planId).catch(() => ({ unknown: "The request failed." }));
+  const total = connections.reduce((sum, row) => sum + row.count, 0);
+  setText(summary, `Open connections that its firewall rules would end: ${total || (unknown ? "unknown" : "none")}. ${unknown}`);
+  list.append(...connections.slice(0, 10).map((row) => make("li", null, `${row.client} to ${row.server}, ${row.service} (${row.count})`)));
 }
 
 function askRemove() {

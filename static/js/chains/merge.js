@@ -15,6 +15,7 @@ const CHAIN_FIELDS = [
   ["is_one_way", "One way", (draft) => draft.is_one_way],
   ["keeps_awake", "Busy polling", (draft) => draft.keeps_awake],
   ["instances", "Instances", (draft) => draft.instances],
+  ["match.networks", "Match: source networks", (draft) => draft.match.networks],
   ["match.src", "Match: source", (draft) => draft.match.src],
   ["match.dst", "Match: destination", (draft) => draft.match.dst],
   ["match.proto", "Match: protocol", (draft) => draft.match.proto],

@@ -41,7 +41,7 @@ export function draftOf(chain = {}) {
   return {
     name: chain.name ?? "",
     title: chain.title ?? "",
-    match: { src: match.src ?? "", dst: match.dst ?? "", proto: match.proto ?? "", dst_port: copyOf(match.dst_port ?? []) },
+    match: { networks: copyOf(match.networks ?? []), src: match.src ?? "", dst: match.dst ?? "", proto: match.proto ?? "", dst_port: copyOf(match.dst_port ?? []) },
     rate_pps: chain.rate_pps ?? DEFAULTS.rate_pps,
     packet_bytes: chain.packet_bytes ?? DEFAULTS.packet_bytes,
     slo_p99_ms: chain.slo_p99_ms ?? DEFAULTS.slo_p99_ms,

@@ -16,7 +16,7 @@ export function readOnlyChain(chain, plan, types) {
   strip ??= new Strip(find("#strip"), null);
   const draft = draftOf(chain);
   strip.show({ draft, types, selected: -1, badFields: [] });
-  const facts = { "Attachment point": draft.attachment || "automatic", Rate: packetRate(draft.rate_pps), "p99 target": targetOf(draft.slo_p99_ms), "Mean packet size": bytes(draft.packet_bytes), Source: any(draft.match.src), Destination: any(draft.match.dst), Protocol: any(draft.match.proto), "Destination ports": any(draft.match.dst_port.join(", ")), Priority: String(draft.priority), Direction: draft.is_one_way ? "one way" : "bidirectional", "Busy polling": draft.keeps_awake ? "on" : "off", Instances: String(draft.instances), "Server failover": draft.fails_over ? "on" : "off", Version: `${chain.version}${chain.updated_by ? `, by ${chain.updated_by}` : ""}` };
+  const facts = { "Attachment point": draft.attachment || "automatic", Rate: packetRate(draft.rate_pps), "p99 target": targetOf(draft.slo_p99_ms), "Mean packet size": bytes(draft.packet_bytes), Source: any(draft.match.src || draft.match.networks.join(", ")), Destination: any(draft.match.dst), Protocol: any(draft.match.proto), "Destination ports": any(draft.match.dst_port.join(", ")), Priority: String(draft.priority), Direction: draft.is_one_way ? "one way" : "bidirectional", "Busy polling": draft.keeps_awake ? "on" : "off", Instances: String(draft.instances), "Server failover": draft.fails_over ? "on" : "off", Version: `${chain.version}${chain.updated_by ? `, by ${chain.updated_by}` : ""}` };
   find("#chain-facts").replaceChildren(...Object.entries(facts).flatMap(([words, value]) => [make("dt", null, words), make("dd", null, value)]));
   const panel = find("#proposal");
   if (!plan) {

@@ -17,6 +17,7 @@ const asWhole = (low, high) => (text) => {
 };
 const asRate = (text) => (/^[1-9]\d{0,2}\.\d\d0$/.test(text.trim()) ? { error: "the point is ambiguous: write 1000, or 1.0" } : asNumber(0, "must be above 0")(text));
 const asText = (text) => ({ value: text.trim() });
+const asNames = (text) => ({ value: text.split(/[\s,]+/).filter(Boolean) });
 const asIs = (text) => ({ value: text });
 const asJson = (text) => {
   try {
@@ -44,6 +45,7 @@ const CHAIN_FIELDS = [
   { field: "instances", label: "Instances per NF", parse: asWhole(1, 8), get: (draft) => draft.instances, set: (draft, instances) => changeChain(draft, { instances }), inputMode: "numeric", help: "Connections are distributed over the instances." },
   { field: "fails_over", label: "Server failover", isSwitch: true, get: (draft) => draft.fails_over, set: (draft, failsOver) => changeChain(draft, { fails_over: failsOver }), help: "Moves the chain when a server is lost. NFs that move lose their state." },
   { field: "packet_bytes", isFolded: true, label: "Mean packet size", unit: "bytes", parse: asNumber(0, "must be above 0"), get: (draft) => draft.packet_bytes, set: (draft, size) => changeChain(draft, { packet_bytes: size }), inputMode: "decimal" },
+  { field: "match.networks", isFolded: true, label: "Site networks", parse: asNames, format: (names) => names.join(", "), get: (draft) => draft.match.networks ?? [], set: (draft, networks) => changeMatch(draft, { networks }), help: "Instead of a source prefix: names such as guests." },
   { field: "match.src", isFolded: true, label: "Source", parse: asText, get: (draft) => draft.match.src, set: (draft, src) => changeMatch(draft, { src }), help: "A prefix such as 10.0.0.0/8; empty: any." },
   { field: "match.dst", isFolded: true, label: "Destination", parse: asText, get: (draft) => draft.match.dst, set: (draft, dst) => changeMatch(draft, { dst }) },
   { field: "match.proto", isFolded: true, label: "Protocol", choices: Object.fromEntries(PROTOCOLS.map((name) => [name, name || "any"])), get: (draft) => draft.match.proto, set: (draft, proto) => changeMatch(draft, { proto }) },

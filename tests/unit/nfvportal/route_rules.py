@@ -184,6 +184,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/chains/plans/": READ,
     "/api/v1/chains/plans/{pk}/": READ,
     "/api/v1/chains/plans/{pk}/diff/": {"GET": Rule(VIEWER, 400)},
+    "/api/v1/chains/plans/{pk}/ended-connections/": {"GET": Rule(VIEWER, 400)},
     "/api/v1/chains/plans/{pk}/apply/": {"POST": Rule(OPERATOR, 400)},  # the plan is infeasible
     "/api/v1/chains/plans/{pk}/verify/": {"POST": Rule(OPERATOR, 202)},
     "/api/v1/chains/placements/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 202)},

@@ -1,7 +1,7 @@
 """What chains want of the same: packets, which go to the chain whose rule has the first rank, and public ports."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from itertools import combinations, product
 from typing import Any
@@ -15,6 +15,7 @@ class Rule:
 
     Args:
         is_stacked: it runs in addition to the chain of an unstacked rule, so it competes only with stacked rules.
+        site_networks: name -> prefixes, if the match names networks.
     """
 
     chain: str
@@ -23,10 +24,31 @@ class Rule:
     path: int
     is_managed: bool = False
     is_stacked: bool = False
+    site_networks: Mapping[str, Sequence[str]] = field(default_factory=dict)
+
+    @property
+    def parts(self) -> list["Rule"]:
+        """The same without names: a rule for each prefix of its networks."""
+        if "networks" not in self.match:
+            return [self]
+        rest = {name: value for name, value in self.match.items() if name != "networks"}
+        return [
+            replace(self, match={**rest, "src": prefix})
+            for name in self.match["networks"]
+            for prefix in self.site_networks.get(name, ())
+            if (":" in prefix) == (":" in rest.get("dst", prefix))
+        ]
+
+    @property
+    def missing_networks(self) -> list[str]:
+        """The names in its match that the site lacks."""
+        return [name for name in self.match.get("networks", ()) if name not in self.site_networks]
 
     @property
     def rank(self) -> tuple[int, int, int]:
         """Its place: the highest priority first, then the most specific match, then the oldest chain."""
+        if "networks" in self.match and self.parts:
+            return self.parts[0].rank
         bits = sum(ip_network(self.match[side]).prefixlen for side in ("src", "dst") if side in self.match)
         bits += 8 * ("proto" in self.match) + 16 * ("dst_port" in self.match)
         return -self.priority, -bits, self.path
@@ -38,6 +60,10 @@ class Rule:
         >>> wide.covers(narrow), narrow.covers(wide), narrow.meets(wide)
         (True, False, True)
         """
+        if "networks" in (*self.match, *other.match):
+            return bool(other.parts) and all(
+                any(one.covers(each) for one in self.parts) for each in other.parts
+            )
         return all(
             name in other.match and _holds(name, value, other.match[name])
             for name, value in self.match.items()
@@ -45,6 +71,8 @@ class Rule:
 
     def meets(self, other: "Rule") -> bool:
         """Whether some packet matches both."""
+        if "networks" in (*self.match, *other.match):
+            return any(one.meets(each) for one, each in product(self.parts, other.parts))
         sides = [rule.match[side] for rule in (self, other) for side in ("src", "dst") if side in rule.match]
         return len({":" in prefix for prefix in sides}) < 2 and all(
             _shares(name, value, other.match[name])

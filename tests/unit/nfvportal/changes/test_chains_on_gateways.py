@@ -1,0 +1,201 @@
+"""Ports, names and addresses that a gateway's networks and its chains share."""
+
+from ipaddress import ip_network
+
+import pytest
+
+from apps.chains.agent.classifier.attachment.spec import with_routed_ports
+from apps.chains.models import AttachmentPoint, Chain, DeploymentRequest
+from apps.chains.seeds import catalogue_seed
+from apps.chains.selectors import overlaps_of
+from apps.chains.services.setting_alarms import settings_check
+from apps.wan.models.lan import LanNetwork
+from nfvportal.agent.ports import RoutedPort
+from nfvportal.alarms.models import Alarm
+from nfvportal.config.renumbering import Renumbering
+from nfvportal.config.section import object_url
+from nfvportal.config.services import config_apply
+from nfvportal.inventory.models import Device
+from nfvportal.lib.errors import InvalidInputError
+from tests.support.chains import deployed, plan_of, runnable
+from tests.support.configuration import apply, exported, rejected
+from tests.support.devices import desired_spec
+from tests.support.form_pages import FormPage
+from tests.unit.nfvportal.changes.edit_pages import restricted
+
+GATEWAY = "shop-gw"
+POINT = {"device": GATEWAY, "lan_interface": "lan0", "wan_interface": "wan1"}
+LAN = {"gateway": GATEWAY, "name": "lan"}
+SPARE = {"device": GATEWAY, "lan_interface": "eth8", "wan_interface": "eth9"}
+
+
+@pytest.fixture
+def gateway(admin):
+    catalogue_seed()
+    Device.objects.filter(name=GATEWAY).update(
+        roles=["wan.gateway", "chains.classifier", "chains.server"], status="online"
+    )
+    return Device.objects.get(name=GATEWAY)
+
+
+@pytest.fixture
+def attached(gateway):
+    apply({"chains.attachment_points": [POINT]})
+    return gateway
+
+
+def classifier():
+    return desired_spec(GATEWAY, "chains.classifier")
+
+
+def lasting_alarms():
+    settings_check()
+    return list(Alarm.objects.filter(lasts=True, kind__startswith="chains").values_list("kind", flat=True))
+
+
+def network_page(admin):
+    return FormPage(admin, object_url("wan.networks", LanNetwork.objects.get(gateway__name=GATEWAY).pk))
+
+
+def test_a_gateways_ports_are_routed_by_default_and_never_bridged(admin, gateway):
+    for field, cause in (("lan_interface", "carries the network lan"), ("wan_interface", "is the uplink")):
+        ports = SPARE | {field: POINT[field]}
+        assert cause in rejected({"chains.attachment_points": [ports | {"mode": "transparent"}]})
+        assert cause in rejected({"chains.appliances": [ports | {"name": "wall"}]})
+    FormPage(admin, "/chains/classifiers/add/").send(site="shop", name=GATEWAY, **POINT)
+    assert classifier()["mode"] == AttachmentPoint.objects.get().mode == "routed"
+
+
+@pytest.mark.parametrize(
+    "first", [{"chains.attachment_points": [SPARE]}, {"chains.appliances": [SPARE | {"name": "wall"}]}]
+)
+def test_an_exclusive_port_takes_no_network_or_uplink(gateway, first):
+    apply(first | {"interfaces": [{"device": GATEWAY, "name": "eth9"}]})
+    link, (pair,) = exported("links")[0] | {"a": f"{GATEWAY}:eth9"}, exported("wan.site_pairs")
+    for second in (
+        {"wan.networks": [LAN | {"interface": "eth9"}]},
+        {"wan.networks": [LAN | {"interface": "eth9", "vlan": 7}]},
+        {"links": [link]},
+        {
+            "links": [link | {"name": "new", "tunnel_port": "auto"}],
+            "wan.site_pairs": [pair | {"links": [*pair["links"], "new"]}],
+        },
+    ):
+        assert "eth9 on shop-gw belongs to" in rejected(second)
+
+
+@pytest.mark.parametrize("version", ["0.11.0", "0.12.0"])
+def test_a_stored_bridge_runs_as_routed_with_an_alarm(attached, version):
+    Device.objects.update(agent_version=version)
+    AttachmentPoint.objects.update(mode="transparent")
+    apply({"wan.networks": [LAN | {"lease_minutes": 5}]})
+    assert (classifier()["mode"], lasting_alarms()) == ("routed", ["chains.runs_routed"])
+    apply({"chains.attachment_points": [POINT | {"mode": "routed"}]})
+    assert lasting_alarms() == []
+
+
+def test_the_agent_bridges_no_routed_port_and_inspects_a_network_before_its_spec_names_it():
+    spec = {"ingress": "lan0", "egress": "wan1", "mode": "transparent"}
+    assert with_routed_ports(spec, [RoutedPort("wan2")]) == spec
+    assert with_routed_ports(spec, [RoutedPort("wan1")])["mode"] == "routed"
+    ports = [RoutedPort("wan1"), RoutedPort("lan1", "guests"), RoutedPort("lan2", "phones")]
+    spec |= {"mode": "routed", "skipped_networks": ["phones"]}
+    assert with_routed_ports(spec, ports)["other_ingress"] == ["lan1"]
+
+
+def test_a_chain_follows_a_network_by_its_name(admin, attached):
+    with pytest.raises(InvalidInputError, match=r"a network of the attachment point \(lan\)"):
+        deployed(runnable("typo", ("monitor",), attachment=GATEWAY, match={"networks": "lam"}))
+    deployed(runnable("edge", ("firewall",), attachment=GATEWAY))
+    chain = runnable("web", ("monitor",), attachment=GATEWAY, match={"networks": ["LAN"]})
+    assert overlaps_of(plan_of(chain))[0].endswith("that traffic skips firewall of edge")
+    deployed(chain)
+    apply({"wan.networks": [LAN | {"address": "10.11.2.1/24", "address6": "fd00:2::1/64"}]})
+    assert [rule["match"].get("src") for rule in classifier()["rules"]] == [
+        "fd00:2::/64",
+        "10.11.2.0/24",
+        None,
+    ]
+    assert "match of the chain web" in network_page(admin).send(name="staff").errors
+    LanNetwork.objects.filter(gateway=attached).update(name="staff")
+    assert lasting_alarms() == ["chains.network_missing"]
+
+
+@pytest.fixture
+def literals(attached):
+    deployed(runnable("web", ("monitor",), attachment=GATEWAY, match={"src": "10.11.1.0/24"}))
+    apply(
+        {
+            "wan.networks": [LAN | {"dhcp_range": "10.11.1.100-10.11.1.199"}],
+            "wan.dhcp_reservations": [
+                {"gateway": GATEWAY, "mac": "02:00:00:00:00:07", "address": "10.11.1.7"}
+            ],
+            "wan.port_forwards": [
+                {"gateway": GATEWAY, "name": "till", "ports": "8443", "target": "10.11.1.7"}
+            ],
+            "wan.zone_policies": [{"name": "shop", "rules": ["deny 10.11.1.7 to 10.11.0.0/16"]}],
+        }
+    )
+
+
+def test_a_page_carries_addresses_along(admin, literals):
+    page = network_page(admin).send(address="10.11.2.1/24")
+    assert ("offline until they renew" in page.text, "refers to" in page.text) == (True, False)
+    assert page.confirm().status == 302
+    assert (
+        exported("wan.dhcp_reservations")[0]["address"]
+        == exported("wan.port_forwards")[0]["target"]
+        == "10.11.2.7"
+    )
+    assert exported("wan.zone_policies")[0]["rules"] == ["deny 10.11.2.7/32 to 10.11.0.0/16"]
+    assert Chain.objects.get().definition["match"] == {"src": "10.11.2.0/24"}
+    assert DeploymentRequest.objects.exists()
+
+
+def test_a_file_and_a_preview_name_the_orphans_which_stay_editable(admin, literals):
+    moved = {"address": "10.12.2.1/24", "dhcp_range": ""}
+    preview = network_page(admin).send(carries_addresses=[], **moved).text
+    warnings = config_apply({"wan.networks": [LAN | moved]}, actor="ci").warnings
+    for text in (
+        "00:07 refers to 10.11.1.7,",
+        "till refers to 10.11.1.7,",
+        "shop refers to 10.11.1.7/32, 10.11.0.0/16,",
+        "web refers to 10.11.1.0/24,",
+    ):
+        assert text in preview
+        assert text in str(warnings)
+    assert apply({"wan.port_forwards": [{"gateway": GATEWAY, "name": "till", "sources": ["192.0.2.9"]}]})
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "literal", "moved"),
+    [
+        ("10.1.0.0/24", "10.1.0.0/23", "10.1.0.0/24", "10.1.0.0/23"),
+        ("10.1.0.0/24", "10.2.0.0/25", "10.1.0.200/32", "None"),
+        ("10.1.0.0/24", "10.2.0.0/24", "10.1.0.64/26", "10.2.0.64/26"),
+        ("fd00:1::/64", "fd00:2::/64", "fd00:1::7/128", "fd00:2::7/128"),
+    ],
+)
+def test_an_address_keeps_its_place(old, new, literal, moved):
+    change = Renumbering(1, ip_network(old), ip_network(new))
+    assert change.orphans(ip_network(literal))
+    assert str(change.moved(ip_network(literal))) == moved
+
+
+def test_a_sites_past_has_its_chains_for_those_who_may_see_chains(admin, attached):
+    deployed(runnable("edge", ("firewall",), attachment=GATEWAY))
+    params = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp"}]}
+    apply(
+        {
+            "chains.chains": [
+                {"name": "edge", "nfs": [{"name": "firewall", "type": "firewall", "params": params}]}
+            ]
+        }
+    )
+    local = restricted("admin", "shop")
+    for path, text in (
+        ("/config/changes/?site=shop", "firewall, rules: action deny; proto tcp"),
+        (f"/sites/{attached.site_id}/timeline/", "Chain edge, version 1, deployed"),
+    ):
+        assert text in admin.get(path).text
+        assert text not in local.get(path).text
