@@ -3,7 +3,7 @@ SETUP := @sh nfvportal/supervise/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test test-integration test-scenarios test-slow quick test-long test-vm test-controllers lint check docs bench paper screenshots lock clean
+.PHONY: help setup run test test-integration test-scenarios test-slow quick test-long test-walk test-vm test-controllers lint check docs bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
@@ -38,6 +38,11 @@ quick: ## test without mypy and the demo, and with few Hypothesis examples
 
 test-long: ## test and test-slow, with full repetition counts and a random Hypothesis search
 	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-slow
+
+test-walk: ## random changes on three gateways, checked against a model of the manual (SEED=1 STEPS=200)
+	$(SETUP) test
+	$(SETUP) loops
+	@exec $(PYTHON) -m tests.system.walk.session --seed $(or $(SEED),1) --steps $(or $(STEPS),200)
 
 test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power and debian12' selects some)
 	$(SETUP) test

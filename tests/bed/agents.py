@@ -91,14 +91,14 @@ class Bed:
         log = self._start(self._agents, device, "env", BASE_PYTHON, "env", *environment, "sh", "-c", command)
         wait_until(lambda: "is enrolled" in log.read_text(), f"{device} enrols")
 
-    def start_agent(self, device: str) -> None:
+    def start_agent(self, device: str, state_dir: Path | None = None) -> None:
         """Start the checkout's agent with a new token, without an enrolment."""
         token = self.portal.folder / f"{device}.token"
         token.write_text(self.operator.new_token(self.operator.device_id(device)))
         self._start(
             self._agents, device, sys.executable, "-m", "nfvportal.agent", "--device", device,
             "--token-file", str(token), "--portal", self.portal.url.replace("http:", "ws:"),
-            "--state-dir", str(self.agent_folder(device)),
+            "--state-dir", str(state_dir or self.agent_folder(device)),
         )  # fmt: skip
 
     def stop_agent(self, device: str, number: int = signal.SIGTERM) -> Callable[..., Path]:

@@ -1,0 +1,167 @@
+"""A state as a configuration file."""
+
+from tests.system.walk.state import (
+    LISTED,
+    SITES,
+    TCP,
+    TRANSLATED,
+    UDP,
+    address,
+    forward_port,
+    mac_of,
+)
+
+KEYS = {  # the sections in the order in which they can be created, and the key of their objects
+    "devices": ("name",), "links": ("name",), "wan.networks": ("gateway", "name"), "wan.site_pairs": ("name",),
+    "wan.gateway_routing": ("gateway",), "wan.zone_policies": ("name",), "wan.lan_settings": ("gateway",),
+    "wan.port_forwards": ("gateway", "name"), "chains.attachment_points": ("device",), "chains.appliances": ("name",),
+    "chains.chains": ("name",), "slices.slices": ("name",), "wan.dhcp_reservations": ("gateway", "mac"),
+}  # fmt: skip
+
+
+def function(site, word):
+    if word in ("monitor", "url_filter"):
+        return {
+            "name": word.replace("_", "-"),
+            "type": word,
+            "params": {"blocked": ["blocked.test"]} if word != "monitor" else {},
+        }
+    if word == "appliance":
+        return {"name": "wall", "type": f"wall_{site}", "params": {}}
+    if word == "suricata":
+        rule = 'drop tcp any any -> any any (msg:"blocked"; content:"blocked.test"; priority:3; sid:1;)'
+        return {"name": word, "type": "suricata_ips", "params": {"rules": rule}}
+    if word == "outbound":
+        own = f"10.{SITES[site]}.0.0/16", f"fd00:{SITES[site]}::/32", f"2001:db8:{SITES[site]}::/48"
+        params = {"default": "deny", "rules": [{"action": "allow", "src": each} for each in own]}
+    else:
+        action, protocol, port = word.split()
+        params = {"default": "allow", "rules": [{"action": action, "proto": protocol, "dst_port": int(port)}]}
+    return {"name": "firewall", "type": "firewall", "params": params}
+
+
+def document(state):
+    """Return a state as a configuration file."""
+    found = {section: [] for section in KEYS}
+
+    def add(section, **fields):
+        found[section].append(fields)
+
+    add("wan.gateway_routing", gateway="hq", connects_branches=state["hq.connects"])
+    for site in SITES:
+        own = {key[3:]: value for key, value in state.items() if key[:2] == site}
+        roles = ["chains.classifier", "chains.server"] * bool(own["attachment"]) + ["wan.gateway"]
+        add("devices", name=site, site=site, kind="gateway", roles=roles)
+        for name in filter(own.get, "ab"):
+            four, six = (address(state, site + name, version, last=1) for version in (4, 6))
+            add(
+                "wan.networks",
+                gateway=site,
+                name=name,
+                interface=f"lan{name}",
+                address=f"{four}/24",
+                address6=f"{six}/64" if six else "",
+                zone=own[name]["zone"],
+            )
+            add(
+                "wan.dhcp_reservations",
+                gateway=site,
+                mac=mac_of(site + name),
+                address=address(state, site + name),
+            )
+        add("wan.zone_policies", name=site, rules=own["rules"])
+        add(
+            "wan.lan_settings",
+            gateway=site,
+            zone_policy=site,
+            counts_usage=own["usage"],
+            blocked_hosts=[mac_of(site + own["block"])] if own["block"] else [],
+        )
+        for slot in (1, 2):
+            if each := own[f"forward{slot}"]:
+                add(
+                    "wan.port_forwards",
+                    gateway=site,
+                    name=f"forward{slot}",
+                    ports=str(forward_port(site, slot)),
+                    via=each["via"],
+                    protocol=each["protocol"],
+                    target=each["target"],
+                    target_port=each["port"],
+                    sources=[f"{source}/32" for source in each["sources"]],
+                )
+        if own["attachment"]:
+            _add_chains(add, site, own)
+        if site != "hq":
+            _add_branch(add, site, own)
+    return found
+
+
+def _add_chains(add, site, own):
+    add("chains.attachment_points", device=site, mode="routed", lan_interface="lana", **own["attachment"])
+    add(
+        "chains.appliances",
+        name=site,
+        nf_type=f"wall_{site}",
+        device=site,
+        lan_interface="wall0",
+        wan_interface="wall1",
+    )
+    common = {"attachment": site, "rate_pps": 100, "replan": "off", "deployed": True}
+    for name, match in (("chain", {}), ("guests", {"networks": ["b"]})):
+        if own[name]:
+            nfs = [function(site, word) for word in own[name]]
+            add("chains.chains", name=f"{site}-{name}", match=match, nfs=nfs, **common)
+    if own["nat"]:
+        params = {"inside": f"10.{SITES[site]}.1.0/25", "public": f"10.{SITES[site]}.1.200"}
+        match = {"networks": ["a"], "proto": "tcp", "dst_port": [TRANSLATED]}
+        add(
+            "chains.chains",
+            name=f"{site}-nat",
+            match=match,
+            nfs=[{"name": "nat", "type": "nat", "params": params}],
+            **common,
+        )
+
+
+def _add_branch(add, site, own):
+    for n in own["uplinks"]:
+        add(
+            "links",
+            name=f"{site}-wan{n}",
+            kind="wan",
+            a=f"{site}:wan{n}",
+            b="hq:wan1",
+            capacity_bps=6 * 10**7 // n,
+            tunnel_port=40000 + 10 * int(site[1]) + n,
+        )
+    add(
+        "wan.site_pairs",
+        name=site,
+        gateway_a=site,
+        gateway_b="hq",
+        links=[f"{site}-wan{n}" for n in own["uplinks"]],
+        virtual_subnets=[],
+        remote_prefixes=[LISTED],
+        probe_interval_ms=400,
+        probe_multiplier=5,
+        hold_max_s=2,
+        internet_access=own["internet"],
+        internet_fallback=own["fallback"],
+        has_tcp_proxy=own["proxy"],
+        internet_classes=[f"{name}={mode}" for name, mode in own["classes"].items()],
+        traffic_classes=["voice", "bulk"] * own["qos"],
+        class_matches=[f"voice=udp:{UDP}", f"bulk=tcp:{TCP}"],
+        call_copies="always" if own["copies"] else "never",
+        has_disjoint_paths=own["disjoint"],
+    )
+    if each := own["slice"]:
+        add(
+            "slices.slices",
+            name=site,
+            source=site,
+            destination="hq",
+            guaranteed_bps=2 * 10**6,
+            matches=[{"protocol": each["protocol"], "destination_prefix": LISTED}],
+            functions=[{"type": word} for word in each["functions"]],
+        )

@@ -1,0 +1,180 @@
+"""The walk's topology. Agents reach the portal through their uplinks.
+
+b1a, b1b -- b1 =wan1..3=+       +- web       A host is named after its site and network.
+b2a, b2b -- b2 =wan1..3=+- net -+- portal    wan2 is behind carrier NAT, and only wan1 has IPv6.
+hqa, hqb -- hq --wan1---+                    Each gateway has an appliance, which drops the port ``UDP``.
+"""
+
+import contextlib
+import itertools
+import re
+import socket
+from collections import Counter
+from pathlib import Path
+
+from nfvportal.linux.syscalls import inside_network
+from tests.bed.internet import attach
+from tests.bed.network import (
+    MACHINES,
+    NAME_SERVER,
+    add_machines,
+    connect_management,
+    inside,
+    ip,
+    nft,
+    pids_of,
+    wire,
+)
+from tests.bed.portal import INTERNET_TARGETS
+from tests.bed.processes import run
+from tests.system.walk.state import (
+    BRANCHES,
+    FIRST,
+    HOSTS,
+    SITES,
+    UDP,
+    WEB,
+    WEB_6,
+    address,
+    mac_of,
+    public,
+    uplink_ends,
+)
+
+ALLOTTED = (
+    r"(?<=table )\d+|(?<=lookup )\d+|(?<=id )\d+|(?<=refcnt )\d+|(?<=expires )\d+|(?<=169\.254\.)\d+\.\d+"
+)
+
+
+def sh(machine, script):
+    return run(*inside(machine, "sh", "-ec", script), errors="replace")
+
+
+def socket_at(machine, *kind):
+    with (MACHINES / machine).open() as namespace, inside_network(namespace.fileno()):
+        made = socket.socket(*kind)
+    made.setblocking(False)
+    return made
+
+
+def cable(bed):
+    """Create the machines; return their inventory."""
+    add_machines(*SITES, *HOSTS, "web", "net", *(f"{site}-wall" for site in SITES))
+    connect_management("net", "portal")
+    attach("web", "eth0", f"{WEB}/30", "net", "web", "192.0.2.5")
+    sh("web", f"ip address add {WEB_6}/64 dev eth0 nodad; ip route add default via {WEB_6}0")
+    sh(
+        "net",
+        f"ip address add {WEB_6}0/64 dev web nodad; sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1",
+    )
+    nft(
+        "net",
+        "table ip nat { chain out { type nat hook postrouting priority 100; oifname portal masquerade; }; }",
+    )
+    for each in (NAME_SERVER, *INTERNET_TARGETS):
+        ip("net", f"address add {each} dev lo")
+    interfaces = []
+    for site in SITES:
+        _add_appliance(site)
+        for n in (1,) if site == "hq" else (1, 2, 3):
+            own, router = uplink_ends(site, n)
+            attach(site, f"wan{n}", f"{own}/30", "net", f"{site}-wan{n}", router, is_default=False)
+            plug(site, n)
+            interfaces.append({"device": site, "name": f"wan{n}", "addresses": [f"{own}/30"]})
+            if own != public(site, n):
+                nft("net", f"add rule ip nat out ip saddr {own} snat to {public(site, n)}")
+    for host in HOSTS:
+        sh(host, "sysctl -qw net.ipv6.conf.default.accept_ra=0 net.ipv4.ping_group_range='0 0'")
+        ip(host, f"link add eth0 address {mac_of(host)} up type veth peer name lan{host[2]} netns {host[:2]}")
+    options = (
+        f"--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/#/ --address=/www.example/{WEB}"
+    )
+    bed.start("net", "dnsmasq", *options.split())
+    follow(None, FIRST)
+    return {"sites": [{"name": site} for site in SITES], "interfaces": interfaces}
+
+
+def _add_appliance(site):
+    wall = f"{site}-wall"
+    ip(wall, "link add br0 up type bridge")
+    for port in ("wall0", "wall1"):
+        wire(site, port, wall, port)
+        ip(wall, f"link set {port} master br0")
+    nft(
+        wall,
+        f"table bridge wall {{ chain passing {{ type filter hook forward priority 0; udp dport {UDP} drop; }}; }}",
+    )
+
+
+def plug(site, n):
+    script = f"ip link set wan{n} up; ip route replace default via {uplink_ends(site, n)[1]} metric {n}00"
+    if n == 1:
+        script += (
+            "; ip address replace fe80::2/64 dev wan1 nodad; ip route replace default via fe80::1 dev wan1"
+        )
+    sh(site, script)
+
+
+def follow(before, after):
+    """Address the hosts, and plug or pull cables. Without `before`, do it all."""
+    for host, (version, length) in itertools.product(HOSTS, ((4, "24"), (6, "64 nodad"))):
+        new = address(after, host, version)
+        if not before or new != address(before, host, version):
+            sh(host, f"ip -{version} address flush dev eth0 scope global")
+            if new:
+                ip(host, f"address add {new}/{length} dev eth0")
+                ip(host, f"-{version} route replace default via {address(after, host, version, 1)}")
+    for site, n in itertools.product(BRANCHES, (1, 2, 3)):
+        if not before or any(
+            before[f"{site}.{name}"] != after[f"{site}.{name}"] for name in ("cut", "uplinks")
+        ):
+            sh("net", f"ip link set {site}-wan{n} {'down' if after[f'{site}.cut'] == n else 'up'}")
+            if n == 1 != after[f"{site}.cut"]:
+                ip("net", f"address replace fe80::1/64 dev {site}-wan1 nodad")
+                ip("net", f"route replace 2001:db8:{SITES[site]}::/48 via fe80::2 dev {site}-wan1")
+            if n in after[f"{site}.uplinks"]:
+                plug(site, n)
+            else:
+                ip(site, f"link set wan{n} down")
+
+
+def snapshot():
+    """Return what the gateways hold, as lines without the numbers that are allotted as they come."""
+    found = Counter()
+    for site in SITES:
+        lines, place = [], {}
+        rules = re.sub(r",\n\s+", ", ", sh(site, "nft -s list ruleset"))
+        for line in (
+            re.sub(r"(flags [^\n]*(?:dynamic|timeout)[^{}]*)elements = \{[^}]*\}", r"\1", rules)
+            .replace("\n\n", "\n")
+            .splitlines()
+        ):
+            depth = line.count("\t")
+            place[depth] = re.sub(
+                r"\{ (.*?) \}", lambda items: str(sorted(items[1].split(", "))), line.strip()
+            )
+            lines += [" ".join(place[each] for each in range(depth + 1))] * (line.strip() not in ("", "}"))
+        lines += sh(
+            site,
+            r"""
+            ip -d -o link |
+                sed -E 's/^[0-9]+: ([^:@]+)[^ ]* (<[^>]*> mtu [0-9]+).*(promiscuity [0-9]+).*/link \1 \2 \3/'
+            ip -o address | awk '{ print "address", $2, $4 }'
+            ip rule; ip -6 rule | sed 's/^/IPv6 /'; ip route show table all
+            ip nexthop; ip neighbour show proxy; ip mptcp endpoint; ip mptcp limits; tc qdisc
+            sysctl net.ipv4 net.mptcp 2>/dev/null | grep -v fastopen_key""",
+        ).splitlines()
+        for pid in pids_of(site):
+            with contextlib.suppress(OSError):
+                words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+                lines.append("process " + " ".join(Path(each).name for each in words[:4]))
+        # Ports stay as they were set up, and a host stays with a backup provider while it has flows there.
+        lines = [
+            line
+            for line in lines
+            if not re.search(
+                r"fe80:|ff00::/8|^link lanb|wall[01]|^qdisc noqueue|chain break_out . ip saddr", line
+            )
+        ]
+        found.update(f"{site}: {re.sub(ALLOTTED, 'N', line)}" for line in lines)
+    return found

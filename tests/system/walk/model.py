@@ -1,0 +1,235 @@
+"""What the manual says of each flow. It imports nothing from the product.
+
+Sources: ``docs/wan/{lan,internet,routing}.md`` and ``docs/chains/{attachment,concepts}.md``.
+"""
+
+import itertools
+from typing import NamedTuple
+
+from tests.system.walk.state import (
+    BRANCHES,
+    HOSTS,
+    HQ,
+    HTTP,
+    SITES,
+    TCP,
+    TRANSLATED,
+    UDP,
+    WEB,
+    WEB_6,
+    address,
+    forward_port,
+    network,
+    public,
+    working,
+)
+
+
+class Flow(NamedTuple):
+    client: str
+    source: str
+    destination: str
+    protocol: str
+    port: int = 0
+    kind: str = ""  # blocked: asks for a blocked URL. steady: always from the same port. dns: a query.
+
+    def __str__(self):
+        return f"{self.client}>{self.destination} {self.protocol}:{self.port} {self.kind}".strip()
+
+
+class Outcome(NamedTuple):
+    server: str | None  # who answers; None: nobody; "?": the manual does not say
+    seen_as: tuple = ()  # the client's possible addresses there; empty: any
+    gateways: tuple = ()  # whom to ask for an explanation
+
+
+class Model:
+    """An end of a flow is a host's name, "web" or "gateway"."""
+
+    def __init__(self, state):
+        self.state = state
+
+    def outcomes(self):
+        state, found = self.state, {}
+        services = [
+            ("tcp", HTTP),
+            ("tcp", TCP),
+            ("udp", UDP),
+            ("icmp", 0),
+            ("udp", UDP, "steady"),
+            ("tcp", HTTP, "blocked"),
+        ]
+        for client, server, version in itertools.product(HOSTS, [*HOSTS, "web"], (4, 6)):
+            ends = address(state, client, version), address(state, server, version)
+            if client != server and all(ends) and (client[:2], server) != ("hq", "web"):
+                own = services if version == 4 else services[1:4:2] if server == "web" else services[1:4]
+                if version == 4 and client[2] == "a" and client[:2] != server[:2]:
+                    own = [*own, ("tcp", TRANSLATED)]
+                for service in own:
+                    flow = Flow(client, *ends, *service)
+                    found[flow] = self.to_internet(flow) if server == "web" else self.to_host(flow, server)
+        for client in (each for each in HOSTS if network(state, each)):
+            if network(state, client)["ipv6"] == "global" and client[:2] in BRANCHES:
+                found[Flow("web", WEB_6, address(state, client, 6), "tcp", TCP)] = Outcome(None)
+            for service in (("tcp", TCP), ("udp", 53, "dns")):
+                flow = Flow(client, address(state, client), address(state, client, last=1), *service)
+                found[flow] = self.to_gateway(flow)
+        for site, slot, client in itertools.product(SITES, (1, 2), ["web", *HOSTS]):
+            if address(state, client) and (client == "web" or state[f"{site}.forward{slot}"]):
+                for entry in sorted({HQ, *(public(site, n) for n in working(state, site) if n != 2)}):
+                    for protocol, kind in (("tcp", ""), ("udp", "steady")):
+                        flow = Flow(
+                            client, address(state, client), entry, protocol, forward_port(site, slot), kind
+                        )
+                        found[flow] = self.to_forward(flow, site, state[f"{site}.forward{slot}"])
+        return {flow: outcome for flow, outcome in found.items() if outcome.server != "?"}
+
+    def zone(self, site, end):
+        return network(self.state, end)["zone"] if end[:2] == site else None
+
+    def rule_verdict(self, site, flow, server):
+        def matches(word, end, its_address):
+            if "gateway" in (word, end):
+                return word == end
+            names = ["internet"] if end == "web" else [f"site:{end[:2]}"]
+            if end != "web":
+                names += (
+                    [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
+                )
+            return word in ("any", its_address, *names)
+
+        for action, source, _, destination, *services in map(str.split, self.state[f"{site}.rules"]):
+            is_service = not services or {flow.protocol, f"{flow.protocol}:{flow.port}"} & set(services)
+            if (
+                is_service
+                and matches(source, flow.client, flow.source)
+                and matches(destination, server, flow.destination)
+            ):
+                return action == "allow"
+        return None
+
+    def zones_allow(self, site, flow, server, is_forwarded):
+        if (verdict := self.rule_verdict(site, flow, server)) is not None:
+            return verdict
+        if own := self.zone(site, flow.client):
+            return own == "trusted" or (own == "internet_only" and (server == "web" or is_forwarded))
+        forwards = filter(None, (self.state[f"{site}.forward{slot}"] for slot in (1, 2)))
+        published = [
+            (each["target"], each["protocol"], each["port"]) for each in forwards if not each["sources"]
+        ]
+        is_published = (flow.destination, flow.protocol, flow.port) in published
+        return self.zone(site, server) in (None, "trusted") or is_forwarded or is_published
+
+    def is_inspected(self, site, end):
+        point = self.state[f"{site}.attachment"]
+        return bool(point) and end[:2] == site and (end[2] == "a" or point["covers_all_networks"])
+
+    def translated(self, flow):
+        """Return a flow as it leaves its client's chain."""
+        if flow.port == TRANSLATED and self.state[f"{flow.client[:2]}.nat"]:
+            return flow._replace(source=address(self.state, flow.client, last=200))
+        return flow
+
+    def functions_met(self, site, flow, server):
+        """Yield those of the client's chain, and those on the return path of the server's."""
+        general, guests = (self.state[f"{site}.{name}"] or [] for name in ("chain", "guests"))
+        if self.is_inspected(site, flow.client) and not (
+            flow.port == TRANSLATED and self.state[f"{site}.nat"]
+        ):
+            yield from guests if flow.client[2] == "b" and guests else general
+        if self.is_inspected(site, server):
+            general, guests = (set(each) - {"monitor", "url_filter"} for each in (general, guests))
+            yield from guests if server[2] == "b" and guests else general
+
+    def chain_allows(self, site, flow, server):
+        denying = {f"{action} {flow.protocol} {flow.port}" for action in ("deny", "reject")}
+        if flow.kind == "blocked":
+            denying |= {"url_filter", "suricata"}
+        if flow.client[:2] != site:
+            denying.add("outbound")
+        if flow.port == UDP:
+            denying.add("appliance")
+        return denying.isdisjoint(self.functions_met(site, flow, server))
+
+    def is_blocked(self, client):
+        return self.state.get(f"{client[:2]}.block") == client[2]
+
+    def allow(self, sites, flow, server, is_forwarded=False):
+        return not self.is_blocked(flow.client) and all(
+            self.zones_allow(each, self.translated(flow), server, is_forwarded)
+            and self.chain_allows(each, flow, server)
+            for each in sites
+        )
+
+    @staticmethod
+    def path(one, other):
+        return (one,) if one == other else tuple(dict.fromkeys((one, "hq", other)))
+
+    def to_host(self, flow, server):
+        sites = self.path(flow.client[:2], server[:2])
+        is_allowed = self.allow(sites, flow, server) and (len(sites) < 3 or self.state["hq.connects"])
+        if (
+            is_allowed
+            and len(sites) > 1
+            and {self.zone("hq", flow.client), self.zone("hq", server)} - {None, "trusted"}
+        ):
+            return Outcome("?")  # branches have routes only to the headquarters' trusted networks
+        return Outcome(server if is_allowed else None, (self.translated(flow).source,), sites)
+
+    def to_internet(self, flow):
+        site = flow.client[:2]
+        mode = self.state[f"{site}.classes"].get(
+            {UDP: "voice", TCP: "bulk"}.get(flow.port), self.state[f"{site}.internet"]
+        )
+        if ":" in flow.source:  # the gateway's own IPv6 route leads over wan1
+            is_routed = mode == self.state[f"{site}.internet"] == "local" and 1 in working(self.state, site)
+            passes = is_routed and flow.source.startswith("2001:") and self.allow((site,), flow, "web")
+            return Outcome(
+                "web" if passes else None, (flow.source,), (site,) * (1 in working(self.state, site))
+            )
+        sites = (site, "hq") if mode == "headquarters" else (site,)
+        exits = tuple(public(sites[-1], n) for n in working(self.state, sites[-1]))
+        if flow.kind == "steady" and self.state[f"{site}.classes"]:
+            return Outcome("?")  # "a connection's first packet decides"
+        return Outcome("web" if mode != "off" and self.allow(sites, flow, "web") else None, exits, sites)
+
+    def to_gateway(self, flow):
+        site = flow.client[:2]
+        if flow.kind == "dns" and self.state.get(f"{site}.internet") == "off":
+            return Outcome("?")
+        verdict = self.rule_verdict(site, flow, "gateway")
+        is_allowed = (
+            flow.port == 53 or self.zone(site, flow.client) == "trusted" if verdict is None else verdict
+        )
+        return Outcome(site if is_allowed else None, (flow.source,), (site,))
+
+    def to_forward(self, flow, site, forward):
+        entry, home = "hq" if flow.destination == HQ else site, flow.client[:2]
+        server = forward and next(
+            (each for each in HOSTS if address(self.state, each) == forward["target"]), None
+        )
+        if (
+            not server
+            or forward["protocol"] != flow.protocol
+            or entry != ("hq" if forward["via"] == "headquarters" else site)
+        ):
+            return Outcome(None if flow.client == "web" else "?")
+        inner, sites = (
+            flow._replace(destination=forward["target"], port=forward["port"]),
+            self.path(entry, site),
+        )
+        from_outside = self.allow(sites, inner._replace(client="web", source=WEB), server, True)
+        if flow.client == "web":
+            if forward["sources"] not in ([], [WEB]):
+                return Outcome(None)
+            return Outcome(
+                server if from_outside else None, (WEB,), sites if len(sites) == 1 or from_outside else ()
+            )
+        # A LAN host is sure to get through only if it may, whether it counts as itself or as an Internet client.
+        is_sure = (
+            not forward["sources"] and from_outside and self.allow(self.path(home, site), inner, server, True)
+        )
+        is_sure = is_sure and self.chain_allows(home, flow, "web")
+        if home != site:
+            is_sure = is_sure and (entry == "hq" if home == "hq" else self.to_internet(flow).server == "web")
+        return Outcome(server if is_sure else "?")

@@ -1,0 +1,72 @@
+"""Configurations in which each value of a branch's feature meets each value of every other one."""
+
+import itertools
+import random
+
+from tests.system.walk.state import (
+    BRANCHES,
+    FIRST,
+    HTTP,
+    SITES,
+    TCP,
+    UDP,
+    ZONES,
+)
+
+FEATURES = {
+    "internet": ("local", "headquarters", "off"),
+    "chain": (["outbound"], ["url_filter", f"deny tcp {TCP}"], ["suricata", "appliance"]),
+    "guests": (None, ["url_filter"]),
+    "nat": (None, True),
+    "block": (None, "b"),
+    "zone": ZONES,
+    "via": ("providers", "headquarters"),
+    "rules": ([], [f"deny network:a to sites tcp:{HTTP}", "allow site:hq to network:b"]),
+    "classes": ({}, {"bulk": "headquarters"}),
+    "slice": (None, {"protocol": "tcp", "functions": ["monitor"]}),
+    "reservation": (None, {"protocol": "udp"}),
+    **dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback"), (False, True)),
+}
+
+
+def pairs_of(row):
+    """A row has the position of each feature's value. A feature that is off meets nothing."""
+    used = [(name, at) for name, at in zip(FEATURES, row, strict=True) if FEATURES[name][at]]
+    return set(itertools.combinations(used, 2))
+
+
+def all_pairs():
+    values = [(name, at) for name, own in FEATURES.items() for at, value in enumerate(own) if value]
+    return {(one, other) for one, other in itertools.combinations(values, 2) if one[0] != other[0]}
+
+
+def rows():
+    """Yield a covering array: each time the best of some random rows, with as few features as possible."""
+    dice, missing = random.Random(1), all_pairs()
+    while missing:
+        tried = ([dice.randrange(len(own)) for own in FEATURES.values()] for _ in range(2000))
+        best = max(tried, key=lambda row: (len(pairs_of(row) & missing), -len(pairs_of(row))))
+        missing -= pairs_of(best)
+        yield best
+
+
+def configurations():
+    """Yield states. Each has two rows, one at each branch."""
+    found = list(rows())
+    for number in range(0, len(found), 2):
+        state = FIRST | {"hq.connects": number % 4 == 0}
+        for site, row in zip(BRANCHES, found[number:], strict=False):
+            own = {name: values[at] for (name, values), at in zip(FEATURES.items(), row, strict=True)}
+            own["b"] = {"subnet": 3, "zone": own.pop("zone"), "ipv6": "global"}
+            own["attachment"] = {"covers_all_networks": True, "on_failure": "closed"}
+            for slot, protocol, port, subnet in ((1, "udp", UDP, 1), (2, "tcp", HTTP, 3)):
+                target = f"10.{SITES[site]}.{subnet}.10"
+                own[f"forward{slot}"] = {
+                    "via": own["via"],
+                    "protocol": protocol,
+                    "port": port,
+                    "target": target,
+                    "sources": [],
+                }
+            state |= {f"{site}.{name}": value for name, value in own.items() if name != "via"}
+        yield state

@@ -1,0 +1,89 @@
+"""Starts a walk. ``make test-walk`` runs this module: it walks at random, and saves and reduces a failure."""
+
+import argparse
+import contextlib
+import json
+import resource
+import socket
+import sys
+
+from nfvportal.linux.netfilter import NETLINK_NETFILTER
+from tests import CHECKOUT
+from tests.bed.agents import new_bed
+from tests.support.systemd import running_systemd
+from tests.system.walk.document import document
+from tests.system.walk.machines import cable, socket_at
+from tests.system.walk.portal import Portal
+from tests.system.walk.state import (
+    FIRST,
+    SITES,
+)
+from tests.system.walk.steps import random_steps, reduced
+from tests.system.walk.traffic import Traffic
+from tests.system.walk.walker import GUARDED, Walk
+
+HOME = {"home": True}
+
+
+@contextlib.contextmanager
+def new_walk():
+    """Yield a walk in its first state."""
+    with new_bed() as bed, contextlib.ExitStack() as stack:
+        portal = Portal(bed.operator)
+        portal.api("POST", "config/apply/", cable(bed) | document(FIRST))
+        netfilter = socket_at(GUARDED, socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+        stack.enter_context(running_systemd(bed.agent_folder(GUARDED), netfilter))
+        for site in SITES:
+            bed.start_agent(site, bed.agent_folder(site) / "state")
+        limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, limits)
+        walk = Walk(bed, portal, Traffic())
+        stack.callback(walk.traffic.end)
+        assert not walk.take(HOME)
+        yield walk
+
+
+def read_steps(path):
+    return [json.loads(line) for line in path.read_text().splitlines() if line.startswith("{")]
+
+
+def save_failure(walk, steps, checks, path):
+    """Save the steps, and then each shorter list that fails one of the same checks."""
+
+    def save(steps):
+        path.write_text("".join(json.dumps(step) + "\n" for step in steps))
+        print(f"Saved {len(steps)} steps in {path}. Reducing them; Ctrl-C stops that.", flush=True)
+
+    def fails(steps):
+        walk.take(HOME)
+        if has_failed := any(walk.can_take(step) and checks & walk.take(step).keys() for step in steps):
+            save(steps)
+        return has_failed
+
+    path.parent.mkdir(parents=True, exist_ok=True)
+    save(steps)
+    reduced(steps, fails)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--steps", type=int, default=200)
+    options, lap = parser.parse_args(), []
+    with new_walk() as walk:
+        for step in random_steps(options.seed, options.steps, walk):
+            lap.append(step)
+            if found := walk.take(step):
+                save_failure(
+                    walk, lap, found.keys(), CHECKOUT / f".pytest_cache/logs/walk-{options.seed}.jsonl"
+                )
+                return 1
+            if step == HOME:
+                lap.clear()
+        print(dict(walk.counts))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

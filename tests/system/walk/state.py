@@ -1,0 +1,78 @@
+"""The walk's settings, and the addresses that follow from them. A state maps ``SITE.NAME`` to a value."""
+
+SITES, BRANCHES = {"hq": 20, "b1": 11, "b2": 12}, ("b1", "b2")  # a site's networks are in 10.NUMBER.0.0/16
+HOSTS = [site + network for site in SITES for network in "ab"]
+WEB, WEB_6, HQ = "192.0.2.6", "2001:db8:ffff::6", "203.0.113.2"
+LISTED = "10.20.0.0/22"  # the remote prefix; 10.20.4.0/24 is routed only as a trusted network
+HTTP, TCP, UDP, TRANSLATED = 80, 8562, 8563, 8564
+ZONES = ("trusted", "internet_only", "isolated")
+# For all traffic, for the network b by its name, and for the network a's connections to the port TRANSLATED.
+CHAINS = ("chain", "guests", "nat")
+
+FIRST = {"hq.connects": False}
+for _site in SITES:
+    _own = {"a": {"subnet": 1, "zone": "trusted", "ipv6": True}, "b": None, "rules": [], "usage": True}
+    _own |= dict.fromkeys(("forward1", "forward2", "attachment", "block", *CHAINS))
+    if _site in BRANCHES:
+        _own |= {
+            "internet": "local",
+            "classes": {},
+            "uplinks": [1, 2],
+            "cut": None,
+            "slice": None,
+            "reservation": None,
+        }
+        _own |= dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback"), False)
+    FIRST |= {f"{_site}.{name}": value for name, value in _own.items()}
+
+
+def network(state, host):
+    return state.get(f"{host[:2]}.{host[2:]}")
+
+
+def address(state, host, version=4, last=10):
+    """Return a host's address, or with last=1 its gateway's; None if it has none."""
+    if host == "web":
+        return WEB if version == 4 else WEB_6
+    if not (own := network(state, host)) or (version == 6 and not own["ipv6"]):
+        return None
+    six = "2001:db8:{}:{}::{}" if own["ipv6"] == "global" else "fd00:{}:{}::{}"
+    return ("10.{}.{}.{}" if version == 4 else six).format(SITES[host[:2]], own["subnet"], last)
+
+
+def public(site, uplink):
+    return HQ if site == "hq" else f"198.51.100.{64 * int(site[1]) + 4 * uplink + 2}"
+
+
+def uplink_ends(site, uplink):
+    """Return the addresses of the gateway and of its router."""
+    own = f"192.168.{site[1]}.2" if uplink == 2 else public(site, uplink)
+    head, last = own.rsplit(".", 1)
+    return own, f"{head}.{int(last) - 1}"
+
+
+def working(state, site):
+    return [1] if site == "hq" else [n for n in state[f"{site}.uplinks"] if n != state[f"{site}.cut"]]
+
+
+def forward_port(site, slot):
+    return 9000 + 10 * SITES[site] + slot
+
+
+def mac_of(host):
+    return f"02:00:00:00:{SITES[host[:2]]}:0{host[2]}"
+
+
+def is_valid(state):
+    """Whether the manual supports this combination, and each site has a link."""
+    for site in SITES:
+        has_functions = any(state[f"{site}.{name}"] for name in CHAINS) or (
+            state.get(f"{site}.slice") or {}
+        ).get("functions")
+        if not working(state, site) or (has_functions and not state[f"{site}.attachment"]):
+            return False
+        if (state[f"{site}.guests"] and not state[f"{site}.b"]) or (
+            state[f"{site}.nat"] and state[f"{site}.a"]["subnet"] != 1
+        ):
+            return False
+    return all(state[f"{site}.cut"] in (None, *state[f"{site}.uplinks"]) for site in BRANCHES)

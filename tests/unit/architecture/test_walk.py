@@ -1,0 +1,86 @@
+"""The random walk covers the settings, and its parts work without gateways."""
+
+import random
+import re
+
+from nfvportal.config.section import section_named
+from nfvportal.plugins.registry import registry
+from tests import CHECKOUT
+from tests.system.walk.document import document
+from tests.system.walk.pairwise import all_pairs, pairs_of, rows
+from tests.system.walk.state import FIRST
+from tests.system.walk.steps import draw_jump, reduced
+
+# Reason -> section -> the fields that the walk does not set.
+LEFT_OUT = {
+    "changes no packet": {
+        "wan.site_pairs": "has_fast_samples",
+        "chains.chains": "title packet_bytes slo_p99_ms keeps_awake copy_of",
+        "chains.attachment_points": "variables server_prefixes",
+        "chains.nf_types": "slug title description profile service provenance implementation",
+    },
+    "decides when or by which link a packet passes, not whether": {
+        "wan.site_pairs": "probe_port hold_base_s tcp_bypass class_avoids class_limits internet_targets",
+        "chains.appliances": "probe probe_source probe_destination probe_port probe_gateway",
+        "chains.attachment_points": "offloads_flows",
+    },
+    "changes only the contents of DHCP and DNS answers": {
+        "wan.networks": "has_dhcp dhcp_range lease_minutes dhcp_options",
+        "wan.dhcp_reservations": "name",
+        "wan.lan_settings": "has_resolver domain name_servers forwarded_domains",
+        "wan.site_pairs": "name_servers",
+    },
+    "needs a kernel module that may be missing: tests/external/vm": {
+        "wan.networks": "vlan",
+        "wan.lan_settings": "connection_helpers",
+    },
+    "needs machines that the walk lacks: tests/system/test_takeover.py, shop, internet and boxes": {
+        "wan.standby_gateways": "gateway device addresses router_id",
+        "wan.site_pairs": "headquarters_rank",
+        "wan.gateway_routing": "public_addresses",
+        "wan.bgp_neighbours": "gateway address remote_as local_as allowed_prefixes max_prefixes "
+        "announces_default password",
+        "chains.attachment_points": "wan_interface propagates_link_state other_interfaces",
+        "chains.appliances": "kind",
+        "chains.chains": "fails_over instances",
+        "chains.rule_sets": "name url fetch_every_h stage_size pause_s",
+    },
+    "is not in the model yet, and is tested alone": {
+        "wan.site_pairs": "internet_inbound internet_allows_ssh",
+        "chains.attachment_points": "skipped_networks",
+        "chains.chains": "priority is_one_way",
+        "chains.signature_overrides": "sid action chain note",
+    },
+}
+
+
+def test_each_gateway_and_chain_setting_is_in_the_walk_or_has_a_reason():
+    sections = [name for name in registry().config_sections if name.startswith(("wan.", "chains."))]
+    known = {(name, field) for name in sections for field in section_named(name, None).fields}
+    files = (document(FIRST | draw_jump(random.Random(seed), 60)["set"]) for seed in range(5))
+    walked = {(name, field) for file in files for name in file for row in file[name] for field in row}
+    assert known - walked == {
+        (name, field) for each in LEFT_OUT.values() for name in each for field in each[name].split()
+    }
+
+
+def test_the_model_imports_nothing_from_the_product():
+    for name in ("model", "state"):
+        source = (CHECKOUT / f"tests/system/walk/{name}.py").read_text()
+        assert set(re.findall(r"(?m)^(?:from|import) (\S+)", source)) <= {
+            "itertools",
+            "typing",
+            "tests.system.walk.state",
+        }
+
+
+def test_every_pair_of_features_meets():
+    assert set().union(*map(pairs_of, rows())) == all_pairs()
+
+
+def test_a_failure_is_reduced_to_the_steps_and_settings_that_it_needs():
+    steps = [{"set": dict.fromkeys("abcde", 1)}, {"fault": "kill"}, {"set": {"f": 1}}, {"set": {"g": 1}}]
+    assert reduced(steps, lambda some: "'c'" in str(some) and "'g'" in str(some)) == [
+        {"set": {"c": 1}},
+        steps[3],
+    ]
