@@ -7,6 +7,7 @@ from typing import Final
 
 from apps.wan.agent.proxy.interception import TcpProxy, listens_at
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.pair_spec import PairSpec
@@ -30,6 +31,7 @@ class ProxyPart(Part):
         super().__init__(context, state)
         self._proxy = TcpProxy(context.state_dir, context.sample)
         self._faulty_since_s: dict[tuple[int, str], float] = {}
+        self._routed: set[str] = set()
 
     async def reconcile(self) -> None:
         """Intercept what the pairs ask for. Open connections go on until they end, or their peer is lost."""
@@ -39,9 +41,20 @@ class ProxyPart(Part):
             if not self.state.is_active:
                 await self._proxy.processes.abort()
             await self._proxy.reconcile(self.users(), lost)
+            self._follow_routes()
         finally:
             self.state.is_proxying = self._proxy.is_intercepting
             self._judge()
+
+    def _follow_routes(self) -> None:
+        """A proxied connection needs no route to its other host, so it would outlive the withdrawal of one."""
+        before, self._routed = self._routed, set()
+        for pair in (each for each in self.state.specs_of(self.state.described) if each.side == "a"):
+            self._routed.update(pair.remote_prefixes, pair.branch_prefixes)
+            if pair.internet and pair.internet.adds_default_route:  # it leads to no other site
+                self._routed.discard(EVERYWHERE[4])
+        if withdrawn := before - self._routed:
+            self._proxy.processes.reset({"withdrawn": sorted(withdrawn), "routed": sorted(self._routed)})
 
     async def settle(self) -> None:
         """Wait until the process listens and connects, or has had its time."""

@@ -96,11 +96,14 @@ class Order(TypedDict, total=False):
     Attributes:
         ends: each an ``End``.
         lost: the site pairs whose connections are reset.
+        withdrawn: reset the connections with hosts in these prefixes, except for those in ``routed``.
         aborts: reset all connections, and exit.
     """
 
     ends: Sequence[Sequence[Any]]
     lost: Sequence[int]
+    withdrawn: Sequence[str]
+    routed: Sequence[str]
     aborts: bool
 
 
@@ -482,6 +485,8 @@ class Control:
         self._proxy.reconcile(ends)
         for number in order.get("lost", ()):
             self._proxy.carried.reset(number)
+        if "withdrawn" in order:
+            self._proxy.carried.reset_withdrawn(order["withdrawn"], order["routed"])
         self._has_ends, self._line_count = bool(ends), self._line_count + 1
         self._is_aborted |= order.get("aborts", False)
         self._proxy.carried.has_news.set()

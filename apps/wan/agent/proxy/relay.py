@@ -7,8 +7,10 @@ import struct
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
+
+from apps.wan.engine.site_prefixes import containing
 
 IPPROTO_MPTCP: Final = 262
 IP_TRANSPARENT: Final = 19
@@ -130,6 +132,12 @@ class Carried:
             if pair == number:
                 pump.fail(ConnectionAbortedError("the other gateway is lost"))
 
+    def reset_withdrawn(self, withdrawn: Sequence[str], routed: Sequence[str]) -> None:
+        """Reset the connections with hosts that are no longer routed. We use their addresses as our own."""
+        for pump in self._pumps:
+            if containing(pump.own_address, withdrawn) and not containing(pump.own_address, routed):
+                pump.fail(ConnectionAbortedError("the other host is no longer routed"))
+
 
 def _listening(place: Address, protocol: int) -> socket.socket:
     with contextlib.ExitStack() as closing:
@@ -188,6 +196,11 @@ class _Pump:
         self._ended: asyncio.Future[None] = self._loop.create_future()
         self._unsent: memoryview | None = None
         self._carried_bytes = 0
+
+    @property
+    def own_address(self) -> str:
+        """The local address of its source."""
+        return str(self._source.getsockname()[0])
 
     def start(self) -> asyncio.Future[None]:
         """Return a future that is done when the end of the stream is passed on, or that has the error."""

@@ -97,10 +97,15 @@ class ProxyProcesses:
         if moved := [
             end.number for end in self.ends if addresses.get(end.number) not in (None, end.called_at[0])
         ]:
-            for writer in self._draining.values():
-                _send(writer, {"lost": moved})
-            self.ends, self._lost = ends, moved
-            self._send_ends()
+            self.reset({"lost": moved})
+
+    def reset(self, order: Order) -> None:
+        """Have all processes reset some connections, once."""
+        for writer in self._draining.values():
+            _send(writer, order)
+        if self._current is not None:
+            _send(self._current, {**order, "ends": self.ends})
+            self._line_count += 1
 
     def _send_ends(self) -> None:
         if self._current is not None:
