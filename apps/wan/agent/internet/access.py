@@ -24,7 +24,7 @@ from apps.wan.agent.shared.part import GatewayState
 from apps.wan.agent.shared.resolvers import ProviderResolvers
 from apps.wan.agent.shared.uplinks import Uplinks, look_around
 from apps.wan.engine.addresses import EVERYWHERE
-from apps.wan.engine.internet_policy import LOCAL, OFF
+from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
 from nfvportal.agent.guard import Guard
 from nfvportal.lib.errors import InvalidInputError
@@ -63,7 +63,7 @@ class InternetAccess:
         self._hub_rules = ""
         self._marks: set[int] = set()
         self._installing = asyncio.Lock()
-        self._is_removed = self._is_fallback = False
+        self._is_removed = self._is_backhauled = False
 
     async def reconcile(
         self, pairs: Collection[PairSpec], uplinks: Uplinks, *, is_active: bool = True
@@ -95,8 +95,8 @@ class InternetAccess:
         self._branch = (policy, networks) if policy and networks else None
         self._hub_rules = headquarters_rules(backhauled, networks) if backhauled and networks else ""
         await self._install()
-        was_fallback, self._is_fallback = self._is_fallback, policy != configured
-        if self._is_fallback and not was_fallback:  # they have no NAT, and it cannot be added
+        was_backhauled, self._is_backhauled = self._is_backhauled, bool(policy and policy.uses(HEADQUARTERS))
+        if was_backhauled and not self._is_backhauled:  # they have no NAT, and it cannot be added
             await asyncio.to_thread(delete_connections, HEADQUARTERS_MARK)
         closed, table = "", self._guard.table
         if networks:
