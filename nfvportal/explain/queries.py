@@ -142,7 +142,7 @@ def _path(known: Explanation, back: list[Step]) -> tuple[str, str, list[Step]]:
         if found.exit or _has(steps, "drop"):
             return _result("forwarded", found.exit, steps, is_certain=is_certain)
         if found.packet != known.trace.packet:
-            again = _answer(_ask(known.device, found.packet), known.asked)
+            again = _answer(_ask(known.device, replace(found.packet, sender=known.asked.source)), known.asked)
             known = replace(known, trace=again.trace, facts=again.facts, reply=again.reply)
     trace = known.trace
     if trace.verdict == "unknown":

@@ -25,6 +25,7 @@ class Packet:
 
     Args:
         interface: where it arrives; empty: derived from the routes.
+        sender: the host that has sent it, if a chain has translated its source since.
     """
 
     source: Annotated[str, address(4, 6)]
@@ -34,6 +35,7 @@ class Packet:
     destination_port: Annotated[int, _PORT] = 0
     dscp: Annotated[int, whole(0, 63)] = 0
     interface: Annotated[str, _text] = ""
+    sender: Annotated[str, or_empty(address(4, 6))] = ""
 
     def check(self) -> None:
         """Check what the fields say about each other."""

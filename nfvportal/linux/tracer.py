@@ -255,6 +255,7 @@ class _Host:
         return found.interface if found.kind == ROUTE_UNICAST and only in ("", found.interface) else ""
 
     def sender_mac(self, packet: Packet) -> str:
+        packet = replace(packet, source=packet.sender or packet.source)
         neighbour = self._reverse(packet).gateway or packet.source
         if mac := neighbour_macs().get((packet.interface, neighbour)):
             return mac
