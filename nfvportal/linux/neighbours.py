@@ -69,9 +69,28 @@ def make_room_for_neighbours(count: int) -> None:
 
 
 def announce_address(interface: str, address: str) -> None:
-    """Send a gratuitous ARP request (RFC 5227), so that neighbours forget an IPv4 address's former holder."""
+    """Make neighbours forget an address's former holder; for IPv4, with a gratuitous ARP request (RFC 5227)."""
+    if ":" in address:
+        with contextlib.suppress(OSError):
+            _advertise(interface, address)
+        return
     with contextlib.suppress(OSError), socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as opened:
         opened.bind((interface, 0))
         mac, packed = opened.getsockname()[4], socket.inet_aton(address)
         request = struct.pack("!HHBBH6s4s6x4s", 1, 0x0800, 6, 4, 1, mac, packed, packed)
         opened.sendto(request, (interface, 0x0806, 0, 0, b"\xff" * 6))
+
+
+def _advertise(interface: str, address: str) -> None:
+    """Send an unsolicited neighbour advertisement with the flags Router and Override (RFC 4861, 7.2.6)."""
+    with (
+        Netlink() as kernel,
+        socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as opened,
+    ):
+        if (link := kernel.link(interface)) and link.is_ethernet:
+            target, mac = socket.inet_pton(socket.AF_INET6, address), bytes.fromhex(link.mac.replace(":", ""))
+            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+            opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, 0)
+            opened.sendto(
+                struct.pack("!B3xB3x16sBB6s", 136, 0xA0, target, 2, 1, mac), ("ff02::1", 0, 0, link.index)
+            )

@@ -89,7 +89,7 @@ class LanInterfaces:
             except CommandError as error:
                 failed[interface, address] = f"{interface} cannot have the address {address}: {error.reason}"
             else:
-                self._announced += [] if flags else [(interface, address.partition("/")[0])]
+                self._announced += [] if interface == LOOPBACK else [(interface, address.partition("/")[0])]
         for place in self._announced:
             announce_address(*place)
         return failed
