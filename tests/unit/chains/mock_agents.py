@@ -36,12 +36,11 @@ class Agents:
             marked_reconcile()
             state = DesiredState.objects.filter(role="chains.classifier").first()
             spec = state.spec if state and self.tells else {"paths": [], "active": {}}
-            switched = {
-                (path["path"], spec["active"].get(str(path["path"]), 0)) for path in spec["paths"]
-            } - told
+            active = {(path["path"], spec["active"].get(str(path["path"]), 0)) for path in spec["paths"]}
+            switched = active - told
             if self.late_s and any(epoch for _, epoch in switched):
                 silent_until_s = time.monotonic() + self.late_s
-            told |= switched
+            told = active
             for path, epoch in switched:
                 agent_event(
                     "chains.epoch_active", path=path, epoch=epoch, held_packets=2, waited_ms=0.5, lost=0
