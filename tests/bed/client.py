@@ -202,11 +202,11 @@ class Operator:
         """Return the link of every failover, by its id."""
         return {row["id"]: row["link"] for row in self.rows("wan/failovers")}
 
-    def wait_standing_by(self, site: str) -> str:
+    def wait_standing_by(self, site: str, gateway: str = "") -> str:
         """Wait until one of a site's gateways is the standby; return the active one."""
 
         def active() -> str | None:
-            page = self.page(f"/wan/gateways/{site}-gw/")
+            page = self.page(f"/wan/gateways/{gateway or site + '-gw'}/")
             found = {word: name for name, word in re.findall(r">(\S+)</a>\s+<span[^>]+>([^<]+)", page)}
             return found.get("active") if "standby" in found else None
 

@@ -1,6 +1,7 @@
 """Random combinations of features on one gateway: the guarantees of the packet path hold, and its explanation is true.
 
 A walk starts with everything on, and each step changes a few features. ``NFV_TEST_SEED`` selects another walk.
+CI plays that first step, for the roles and BGP that ``tests/system/walk`` lacks.
 """
 
 import os
@@ -139,7 +140,7 @@ def check(features, enabled, packet, expected):
             assert subjects("class") == ["voice" if packet[2:4] == ("udp", VOICE) else "other"]
 
 
-@pytest.mark.parametrize(("step", "mode", "enabled"), list(walk(repetitions(4, long=100))))
+@pytest.mark.parametrize(("step", "mode", "enabled"), list(walk(repetitions(1, long=100))))
 def test_the_guarantees_hold_and_the_explanation_is_true(features, step, mode, enabled):
     operator = features.operator
     operator.wait_up()

@@ -1,8 +1,10 @@
 """A state as a configuration file."""
 
 from tests.system.walk.state import (
+    BACKUP,
     LISTED,
     SITES,
+    STANDBY,
     TCP,
     TRANSLATED,
     UDP,
@@ -16,6 +18,7 @@ KEYS = {  # the sections in the order in which they can be created, and the key 
     "wan.gateway_routing": ("gateway",), "wan.zone_policies": ("name",), "wan.lan_settings": ("gateway",),
     "wan.port_forwards": ("gateway", "name"), "chains.attachment_points": ("device",), "chains.appliances": ("name",),
     "chains.chains": ("name",), "slices.slices": ("name",), "wan.dhcp_reservations": ("gateway", "mac"),
+    "wan.standby_gateways": ("gateway",),
 }  # fmt: skip
 
 
@@ -48,6 +51,11 @@ def document(state):
         found[section].append(fields)
 
     add("wan.gateway_routing", gateway="hq", connects_branches=state["hq.connects"])
+    for name, site in ((BACKUP, BACKUP), (STANDBY, "b2")):
+        add("devices", name=name, site=site, kind="gateway", roles=["wan.gateway"])
+    add("wan.networks", gateway=BACKUP, name="a", interface="lana", address="10.21.1.1/24")
+    if state["b2.standby"]:
+        add("wan.standby_gateways", gateway="b2", device=STANDBY, addresses=["vrrp=172.31.0.3/24"])
     for site in SITES:
         own = {key[3:]: value for key, value in state.items() if key[:2] == site}
         roles = ["chains.classifier", "chains.server"] * bool(own["attachment"]) + ["wan.gateway"]
@@ -124,25 +132,27 @@ def _add_chains(add, site, own):
         )
 
 
-def _add_branch(add, site, own):
+def _add_pair(add, site, own, hub):
+    name, is_backup = site if hub == "hq" else f"{site}-{hub}", hub == BACKUP
     for n in own["uplinks"]:
         add(
             "links",
-            name=f"{site}-wan{n}",
+            name=f"{name}-wan{n}",
             kind="wan",
             a=f"{site}:wan{n}",
-            b="hq:wan1",
+            b=f"{hub}:wan1",
             capacity_bps=6 * 10**7 // n,
-            tunnel_port=40000 + 10 * int(site[1]) + n,
+            tunnel_port=40000 + 100 * is_backup + 10 * int(site[1]) + n,
         )
     add(
         "wan.site_pairs",
-        name=site,
+        name=name,
+        headquarters_rank=own["backup"] + is_backup,
         gateway_a=site,
-        gateway_b="hq",
-        links=[f"{site}-wan{n}" for n in own["uplinks"]],
+        gateway_b=hub,
+        links=[f"{name}-wan{n}" for n in own["uplinks"]],
         virtual_subnets=[],
-        remote_prefixes=[LISTED],
+        remote_prefixes=["10.21.1.0/24" if is_backup else LISTED],
         probe_interval_ms=400,
         probe_multiplier=5,
         hold_max_s=2,
@@ -155,6 +165,11 @@ def _add_branch(add, site, own):
         call_copies="always" if own["copies"] else "never",
         has_disjoint_paths=own["disjoint"],
     )
+
+
+def _add_branch(add, site, own):
+    for hub in ("hq", BACKUP) if own["backup"] else ("hq",):
+        _add_pair(add, site, own, hub)
     if each := own["slice"]:
         add(
             "slices.slices",

@@ -3,6 +3,8 @@
 b1a, b1b -- b1 =wan1..3=+       +- web       A host is named after its site and network.
 b2a, b2b -- b2 =wan1..3=+- net -+- portal    wan2 is behind carrier NAT, and only wan1 has IPv6.
 hqa, hqb -- hq --wan1---+                    Each gateway has an appliance, which drops the port ``UDP``.
+
+The backup headquarters is on ``net`` too. The standby has uplinks of its own, and shares the LANs of b2.
 """
 
 import contextlib
@@ -28,10 +30,13 @@ from tests.bed.network import (
 from tests.bed.portal import INTERNET_TARGETS
 from tests.bed.processes import run
 from tests.system.walk.state import (
+    BACKUP,
+    BACKUP_ADDRESS,
     BRANCHES,
     FIRST,
     HOSTS,
     SITES,
+    STANDBY,
     UDP,
     WEB,
     WEB_6,
@@ -43,6 +48,12 @@ from tests.system.walk.state import (
 
 ALLOTTED = (
     r"(?<=table )\d+|(?<=lookup )\d+|(?<=id )\d+|(?<=refcnt )\d+|(?<=expires )\d+|(?<=169\.254\.)\d+\.\d+"
+)
+TUNNEL_ADDRESSES = r", '169\.254\.[-./\d]+'"  # in a set, nft merges those that happen to be adjacent
+# Ports stay as they were set up, and a host stays with a backup provider while it has flows there.
+MAY_STAY = (
+    r"fe80:|ff00::/8|^link lanb|wall[01]|^qdisc noqueue|172\.31\.0\.3|promote_secondaries"
+    r"|chain break_out . ip saddr"
 )
 
 
@@ -85,13 +96,42 @@ def cable(bed):
                 nft("net", f"add rule ip nat out ip saddr {own} snat to {public(site, n)}")
     for host in HOSTS:
         sh(host, "sysctl -qw net.ipv6.conf.default.accept_ra=0 net.ipv4.ping_group_range='0 0'")
-        ip(host, f"link add eth0 address {mac_of(host)} up type veth peer name lan{host[2]} netns {host[:2]}")
+        ip(host, f"link add eth0 address {mac_of(host)} up type bridge mcast_snooping 0")
+        ip(host, f"link add first master eth0 up type veth peer name lan{host[2]} netns {host[:2]}")
     options = (
         f"--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/#/ --address=/www.example/{WEB}"
     )
     bed.start("net", "dnsmasq", *options.split())
+    _add_spares()
+    interfaces.append({"device": BACKUP, "name": "wan1", "addresses": [f"{BACKUP_ADDRESS}/30"]})
     follow(None, FIRST)
-    return {"sites": [{"name": site} for site in SITES], "interfaces": interfaces}
+    return {"sites": [{"name": site} for site in (*SITES, BACKUP)], "interfaces": interfaces}
+
+
+def _add_spares():
+    add_machines(BACKUP, STANDBY, f"{STANDBY}-wall")
+    attach(BACKUP, "wan1", f"{BACKUP_ADDRESS}/30", "net", BACKUP, "203.0.113.5")
+    wire(BACKUP, "lana", BACKUP, "hosts")
+    _add_appliance(STANDBY)
+    for n in (1, 2, 3):
+        attach(
+            STANDBY,
+            f"wan{n}",
+            f"198.51.100.{202 + 4 * n}/30",
+            "net",
+            f"spare{n}",
+            f"198.51.100.{201 + 4 * n}",
+            is_default=False,
+        )
+        ip(STANDBY, f"route add default via 198.51.100.{201 + 4 * n} metric {n}00")
+    for host in ("b2a", "b2b"):
+        wire(STANDBY, f"lan{host[2]}", host, "second")
+        ip(host, "link set second master eth0")
+    ip("net", "link add vrrp up type bridge mcast_snooping 0")
+    for number, name in enumerate(("b2", STANDBY), 1):
+        wire(name, "vrrp", "net", f"{name}-vrrp")
+        ip(name, f"address add 172.31.0.{number}/24 dev vrrp")
+        ip("net", f"link set {name}-vrrp master vrrp")
 
 
 def _add_appliance(site):
@@ -168,13 +208,6 @@ def snapshot():
             with contextlib.suppress(OSError):
                 words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
                 lines.append("process " + " ".join(Path(each).name for each in words[:4]))
-        # Ports stay as they were set up, and a host stays with a backup provider while it has flows there.
-        lines = [
-            line
-            for line in lines
-            if not re.search(
-                r"fe80:|ff00::/8|^link lanb|wall[01]|^qdisc noqueue|chain break_out . ip saddr", line
-            )
-        ]
+        lines = [re.sub(TUNNEL_ADDRESSES, "", line) for line in lines if not re.search(MAY_STAY, line)]
         found.update(f"{site}: {re.sub(ALLOTTED, 'N', line)}" for line in lines)
     return found

@@ -7,6 +7,7 @@ import itertools
 from typing import NamedTuple
 
 from tests.system.walk.state import (
+    BACKUP_ADDRESS,
     BRANCHES,
     HOSTS,
     HQ,
@@ -83,6 +84,25 @@ class Model:
                         )
                         found[flow] = self.to_forward(flow, site, state[f"{site}.forward{slot}"])
         return {flow: outcome for flow, outcome in found.items() if outcome.server != "?"}
+
+    def on_standby(self):
+        """Return the outcomes after a takeover. The standby has other public addresses, and no IPv6 uplink."""
+        hosts = {address(self.state, host, version) for host in HOSTS for version in (4, 6)}
+        return {
+            flow: Outcome(outcome.server)
+            for flow, outcome in self.outcomes().items()
+            if flow.destination in (WEB, *hosts) and flow.kind != "steady"
+        }
+
+    def on_backup(self, site):
+        """Return those of a branch's Internet traffic while its headquarters is lost. The backup has no rules."""
+        return {
+            flow: Outcome("web" if self.allow((site,), flow, "web") else None, (BACKUP_ADDRESS,))
+            if outcome.seen_as == (HQ,)
+            else outcome
+            for flow, outcome in self.outcomes().items()
+            if (flow.client[:2], flow.destination) == (site, WEB)
+        }
 
     def zone(self, site, end):
         return network(self.state, end)["zone"] if end[:2] == site else None

@@ -25,7 +25,7 @@ FEATURES = {
     "classes": ({}, {"bulk": "headquarters"}),
     "slice": (None, {"protocol": "tcp", "functions": ["monitor"]}),
     "reservation": (None, {"protocol": "udp"}),
-    **dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback"), (False, True)),
+    **dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback", "backup"), (False, True)),
 }
 
 
@@ -51,10 +51,10 @@ def rows():
 
 
 def configurations():
-    """Yield states. Each has two rows, one at each branch."""
+    """Yield states. Each has two rows, one at each branch; b2 also has its standby."""
     found = list(rows())
     for number in range(0, len(found), 2):
-        state = FIRST | {"hq.connects": number % 4 == 0}
+        state = FIRST | {"hq.connects": number % 4 == 0, "b2.standby": True}
         for site, row in zip(BRANCHES, found[number:], strict=False):
             own = {name: values[at] for (name, values), at in zip(FEATURES.items(), row, strict=True)}
             own["b"] = {"subnet": 3, "zone": own.pop("zone"), "ipv6": "global"}

@@ -57,6 +57,7 @@ class Portal:
         path = (section if "." in section else f"inventory.{section}").replace(".", "/").replace(
             "_", "-"
         ) + "/"
+        path = path.replace("standby-gateways", "standbys")
         if section == "chains.chains":
             own = f"{path}{(old or new)['name']}/"
             if not new:
@@ -85,7 +86,14 @@ class Portal:
             else self.api("DELETE", path)
         )
 
+    def release_standby(self, state):
+        """A standby must leave before its settings can go."""
+        for row in () if state["b2.standby"] else self.rows("wan/standbys/"):
+            self.api("PATCH", f"wan/standbys/{row['id']}/", {"device": None})
+            until(180, self.pending_devices)
+
     def by_rest(self, before, after):
+        self.release_standby(after)
         old, new = (
             {
                 (section, *map(row.get, KEYS[section])): row
@@ -105,6 +113,7 @@ class Portal:
 
     def by_file(self, state):
         """What runs at an attachment point must go before the file can remove it."""
+        self.release_standby(state)
         for row in self.rows("slices/slices/"):
             if row["functions"] and not state[f"{row['name']}.attachment"]:
                 self.write("slices.slices", row, None)
@@ -188,6 +197,7 @@ class Portal:
     def explain(self, site, flow):
         packet = {
             "site": site,
+            "device": site,
             "source": flow.source,
             "destination": flow.destination,
             "protocol": flow.protocol,

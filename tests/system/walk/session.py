@@ -15,8 +15,10 @@ from tests.system.walk.document import document
 from tests.system.walk.machines import cable, socket_at
 from tests.system.walk.portal import Portal
 from tests.system.walk.state import (
+    BACKUP,
     FIRST,
     SITES,
+    STANDBY,
 )
 from tests.system.walk.steps import random_steps, reduced
 from tests.system.walk.traffic import Traffic
@@ -28,12 +30,12 @@ HOME = {"home": True}
 @contextlib.contextmanager
 def new_walk():
     """Yield a walk in its first state."""
-    with new_bed() as bed, contextlib.ExitStack() as stack:
+    with new_bed(STANDBY_HOLD_DOWN_S="12", STANDBY_PREEMPT_S="5") as bed, contextlib.ExitStack() as stack:
         portal = Portal(bed.operator)
         portal.api("POST", "config/apply/", cable(bed) | document(FIRST))
         netfilter = socket_at(GUARDED, socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         stack.enter_context(running_systemd(bed.agent_folder(GUARDED), netfilter))
-        for site in SITES:
+        for site in (*SITES, BACKUP, STANDBY):
             bed.start_agent(site, bed.agent_folder(site) / "state")
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (limits[1], limits[1]))

@@ -9,7 +9,10 @@ ZONES = ("trusted", "internet_only", "isolated")
 # For all traffic, for the network b by its name, and for the network a's connections to the port TRANSLATED.
 CHAINS = ("chain", "guests", "nat")
 
-FIRST = {"hq.connects": False}
+# The backup headquarters, and the standby of b2.
+BACKUP, BACKUP_ADDRESS, STANDBY = "h2", "203.0.113.6", "b2-gw2"
+
+FIRST = {"hq.connects": False, "b2.standby": False}
 for _site in SITES:
     _own = {"a": {"subnet": 1, "zone": "trusted", "ipv6": True}, "b": None, "rules": [], "usage": True}
     _own |= dict.fromkeys(("forward1", "forward2", "attachment", "block", *CHAINS))
@@ -22,7 +25,7 @@ for _site in SITES:
             "slice": None,
             "reservation": None,
         }
-        _own |= dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback"), False)
+        _own |= dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback", "backup"), False)
     FIRST |= {f"{_site}.{name}": value for name, value in _own.items()}
 
 

@@ -2,7 +2,7 @@
 
 {"set": {"b1.proxy": true}, "by": "rest"}   change settings of FIRST; "by": "file" applies a configuration file
 {"revert": "b1.proxy"}                      have the portal revert the last change of that setting
-{"fault": "kill", "at": "b1"}               restart, kill, flush or flap
+{"fault": "kill", "at": "b1"}               restart, kill, flush, flap, or one of ``SPARES``
 {"refuse": "bridge", "at": "b1"}            try a setting of ``REFUSED``
 {"home": true}                              return to FIRST
 """
@@ -10,6 +10,7 @@
 import random
 
 from tests.system.walk.state import (
+    BRANCHES,
     CHAINS,
     FIRST,
     HTTP,
@@ -22,6 +23,8 @@ from tests.system.walk.state import (
     is_valid,
 )
 
+# A fault in which a spare machine takes over, and hands back -> the setting that it needs.
+SPARES = {"takeover": "standby", "failover": "backup"}
 # Settings that the portal must refuse, at a site with an attachment point: name -> section, and changed fields.
 REFUSED = {
     "bridge": ("chains.attachment_points", {"mode": "transparent", "wan_interface": "wan1"}),
@@ -117,7 +120,7 @@ WEIGHTS = {
     "connects": 5,
     "cut": 2,
 }
-WEIGHTS |= {"guests": 3, "forward1": 2, "usage": 0.5, "disjoint": 0.5, "fallback": 0.5}
+WEIGHTS |= {"standby": 3, "guests": 3, "forward1": 2, "usage": 0.5, "disjoint": 0.5, "fallback": 0.5}
 
 
 def draw_step(dice, state, undo):
@@ -128,6 +131,14 @@ def draw_step(dice, state, undo):
                 "fault": dice.choice(("restart", "kill", "flush", "flap")),
                 "at": dice.choice(list(SITES)),
             }
+        spares = [
+            {"fault": kind, "at": site}
+            for kind in SPARES
+            for site in BRANCHES
+            if state.get(f"{site}.{SPARES[kind]}")
+        ]
+        if 0.9 < luck < 0.96 and spares:
+            return dice.choice(spares)
         if luck > 0.96 and state[f"{(site := dice.choice(list(SITES)))}.attachment"]:
             return {"refuse": dice.choice(list(REFUSED)), "at": site}
         if luck < 0.19 and undo:

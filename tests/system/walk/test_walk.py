@@ -7,7 +7,7 @@ import pytest
 from tests.support.split_marker import needs_suricata
 from tests.system.walk.pairwise import configurations
 from tests.system.walk.session import read_steps
-from tests.system.walk.steps import REFUSED
+from tests.system.walk.steps import REFUSED, SPARES
 
 
 @pytest.mark.parametrize(
@@ -20,8 +20,15 @@ def test_a_saved_failure_stays_fixed(walk, path):
 
 @needs_suricata
 def test_every_pair_of_features(walk):
+    untried = list(SPARES)
     for state in configurations():
         changed = {key: value for key, value in state.items() if value != walk.state[key]}
         assert not walk.take({"set": changed, "by": "file"})
+        for kind in [
+            kind for kind in untried if state[f"b2.{SPARES[kind]}"] and state["b2.internet"] == "headquarters"
+        ]:
+            assert not walk.take({"fault": kind, "at": "b2"})
+            untried.remove(kind)
+    assert not untried
     for name in REFUSED:
         assert not walk.try_refused(name, "b1")

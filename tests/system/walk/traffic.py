@@ -31,6 +31,7 @@ class Traffic:
     def __init__(self):
         self.loop, self.serials = asyncio.new_event_loop(), itertools.count()
         self.arrived, self.steady, self.open, self.accepted, self.servers = {}, {}, {}, set(), []
+        self.first_requests = {}  # a client's flow, or a server's connection -> a serial number
         self.ports = itertools.cycle(
             random.sample(range(33000, 40000), 7000)
         )  # in no class, and not used again soon
@@ -58,8 +59,10 @@ class Traffic:
             with contextlib.closing(writer), contextlib.suppress(OSError, EOFError):
                 for reply in itertools.chain([self.PAGE], itertools.repeat(b"")):
                     record(request := await reader.readuntil(b"\r\n\r\n"), writer.get_extra_info("peername"))
+                    self.first_requests.setdefault(writer, int(request.split()[1][1:]))
                     writer.write(reply + request.split()[1] + b";")
             self.accepted.discard(writer)
+            self.first_requests.pop(writer, None)
 
         def datagram(link):
             with contextlib.suppress(OSError):
@@ -81,8 +84,7 @@ class Traffic:
                 self.loop.remove_reader(server)
             server.close()
 
-        self.each(self.close, self.open)
-        self.each(self.hang_up, self.accepted)
+        self.keep_only(())
         self.each(close, self.servers)
         self.loop.call_soon_threadsafe(self.loop.stop)
 
@@ -135,7 +137,7 @@ class Traffic:
         except OSError as fault:
             error = os.strerror(fault.errno) if fault.errno else type(fault).__name__
         if keeps and not error:
-            self.open[flow] = link
+            self.open[flow], self.first_requests[flow] = link, serial
         elif link:
             link.close()
         return error, *self.arrived.pop(serial, (None, None))
@@ -157,8 +159,16 @@ class Traffic:
         if writer.get_extra_info("sockname")[1] == TCP and not writer.is_closing():
             writer.write(b" ")
 
+    def keep_only(self, flows):
+        """Close all other connections at both ends. A proxy would keep those of a vanished host for minutes."""
+        self.each(self.close, self.open.keys() - flows)
+        kept = {self.first_requests[flow] for flow in self.open}
+        self.each(
+            self.hang_up, [each for each in list(self.accepted) if self.first_requests.get(each) not in kept]
+        )
+
     async def hang_up(self, writer):
-        """Reset a connection whose client's reset was filtered. A proxy would wait a minute for it."""
+        """Reset a connection whose client's reset was filtered."""
         with contextlib.suppress(OSError):
             writer.get_extra_info("socket").setsockopt(*self.RESETS)
         writer.close()

@@ -19,7 +19,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.bed.network import socket_of
+from tests.bed.network import ip, nft, socket_of
 from tests.support.lan_clients import dhcp_lease
 from tests.support.waiting import PATIENCE_S
 from tests.system.walk.document import KEYS, document
@@ -33,6 +33,7 @@ from tests.system.walk.state import (
     HOSTS,
     HQ,
     HTTP,
+    STANDBY,
     TRANSLATED,
     WEB,
     WEB_6,
@@ -42,7 +43,7 @@ from tests.system.walk.state import (
     network,
     working,
 )
-from tests.system.walk.steps import REFUSED
+from tests.system.walk.steps import REFUSED, SPARES
 
 GUARDED = "b1"  # its agent runs as under systemd
 # How long traffic may differ from the model after "applied": the other gateway and the providers' probes follow.
@@ -79,6 +80,28 @@ class Walk:
             log = self.bed.stop_agent(site, signal.SIGKILL if kind == "kill" else signal.SIGTERM)()
             until(self.limit_s, lambda: "connected to the portal" not in log.read_text())
 
+    def takeover(self, site):
+        """Let the standby carry the site, and then its first gateway again; return what was wrong meanwhile."""
+        self._hand_over(site, STANDBY)
+        found = self.check_reach(Model(self.state).on_standby())
+        self._hand_over(STANDBY, site)
+        return found
+
+    def _hand_over(self, old, new):
+        operator = self.bed.operator
+        if operator.wait_standing_by("b2", "b2") == old:
+            ip("net", f"link set {old}-vrrp down")
+            operator.wait(lambda: operator.row("wan/standbys", {})["active"] == new, f"{new} is active")
+            ip("net", f"link set {old}-vrrp up")
+
+    def failover(self, site):
+        """Part a branch from its headquarters for a while; return what was wrong meanwhile."""
+        hook = "type filter hook forward priority 0"
+        nft("net", f'table ip lost {{ chain lost {{ {hook}; iifname "{site}-*" oifname hq-wan1 drop; }}; }}')
+        found = self.check_reach(Model(self.state).on_backup(site))
+        nft("net", "delete table ip lost")
+        return found
+
     def change(self, step, after):
         portal, before, earlier = self.portal, self.state, self.portal.change_ids()
         keys = [key for key in FIRST if before[key] != after[key]]
@@ -94,7 +117,7 @@ class Walk:
         else:
             portal.by_rest(before, after)
         self.undo = {key: each for key, each in self.undo.items() if key not in keys and "home" not in step}
-        if len(keys) == 1 and keys[0][3:] not in (*CHAINS, "attachment", "cut", "reservation"):
+        if len(keys) == 1 and keys[0][3:] not in (*CHAINS, "standby", "attachment", "cut", "reservation"):
             self.undo[keys[0]] = before[keys[0]], sorted(portal.change_ids() - earlier, reverse=True)
         follow(None if "home" in step else before, after)
         for site in BRANCHES:
@@ -105,13 +128,13 @@ class Walk:
                 number = next(row["id"] for row in portal.rows("slices/slices/") if row["name"] == site)
                 portal.api("POST", f"slices/slices/{number}/replan/", {})
 
-    def check_reach(self):
+    def check_reach(self, outcomes):
         """Try all flows, and those that differ again. Return the new differences that last."""
-        flows, limit_s, wrong, deadline = list(self.outcomes), 1.2, {}, time.monotonic() + SETTLE_S
+        flows, limit_s, wrong, deadline = list(outcomes), 1.2, {}, time.monotonic() + SETTLE_S
         self.counts["flows"] += len(flows)
         while flows and time.monotonic() < deadline:
             wrong |= {
-                flow: mismatch(self.outcomes[flow], *seen)
+                flow: mismatch(outcomes[flow], *seen)
                 for flow, seen in self.traffic.each(self.traffic.probe, flows, limit_s).items()
             }
             flows, limit_s = [flow for flow in flows if wrong[flow] and flow not in self.wrong], 3
@@ -125,7 +148,7 @@ class Walk:
             sites = outcome.gateways[:1] if flow.client == "web" else outcome.gateways
             said = []
             for site in sites:
-                answer = self.portal.explain(site, flow)
+                answer = self.portal.explain(site, Model(self.state).translated(flow) if said else flow)
                 said.append(answer["verdict"])
                 if outcome.server and (
                     drops := [each for each in answer["reply_steps"] if each["verdict"] == "drop"]
@@ -166,9 +189,13 @@ class Walk:
             f"{step.get('at')}.{step.get('fault')}"
         }
         sites = {flow.client[:2], earlier[flow].server[:2], *earlier[flow].gateways}
+        if before.get(f"{flow.client[:2]}.internet") == "headquarters" and flow.port > 9000:
+            sites.add("hq")
         names = {key[3:] for key in changed if key[:2] in sites or flow.destination == HQ}
         if address(before, "hqa") != address(self.state, "hqa") and "hq" in sites:
             return True  # the proxy has another address
+        if names & {*SPARES, "standby"}:
+            return True
         if "flush" in names:
             return True  # packets go astray until the repair
         if flow.port == TRANSLATED and names & {"nat", "attachment"}:
@@ -177,7 +204,7 @@ class Walk:
             return False
         if flow.destination == WEB and earlier[flow].seen_as == self.outcomes[flow].seen_as == (HQ,):
             return "hq.flap" in changed or bool(
-                before[f"{flow.client[:2]}.fallback"] and names & {"flap", "cut", "kill"}
+                self.can_avoid_headquarters(flow.client[:2]) and names & {"flap", "cut", "kill"}
             )
         moves = {"flap", "cut", "uplinks"} | ({"internet", "classes"} if not earlier[flow].seen_as else set())
         return earlier[flow][:2] != self.outcomes[flow][:2] or bool(
@@ -225,7 +252,6 @@ class Walk:
         )
 
     def check_history(self):
-        self.traffic.each(self.traffic.hang_up, self.traffic.accepted)
         while self.first is None:
             earlier = snapshot()
             time.sleep(3)
@@ -274,8 +300,14 @@ class Walk:
             for flow in outcomes
             if flow.protocol == "udp" and not flow.kind and flow in self.outcomes and flow not in self.wrong
             if not outcomes[flow].server and not self.outcomes[flow].server
+            if not (
+                "fault" in step and flow.destination == WEB and self.can_avoid_headquarters(flow.client[:2])
+            )
         ]
         return self.sampler.sample(denied, min(len(denied), 24))
+
+    def can_avoid_headquarters(self, site):
+        return self.state[f"{site}.fallback"] or self.state[f"{site}.backup"]
 
     def try_refused(self, name, site):
         section, fields = REFUSED[name]
@@ -292,6 +324,8 @@ class Walk:
         """Whether a step is possible, which it may not be without those before it."""
         if "revert" in step and step["revert"] not in self.undo:
             return False
+        if step.get("fault") in SPARES:
+            return self.state[f"{step['at']}.{SPARES[step['fault']]}"]
         return is_valid(self.state | self.values_of(step)) and (
             "refuse" not in step or self.state[f"{step['at']}.attachment"]
         )
@@ -302,12 +336,14 @@ class Walk:
         values = self.values_of(step)
         after = before | (FIRST if "home" in step else values)
         outcomes = Model(after).outcomes()
-        if "home" in step or len(values) > 2:  # a file's chains and networks change one after the other
-            self.traffic.each(self.traffic.close, self.traffic.open)
+        # The chains and networks of a large file change one after the other.
+        self.traffic.keep_only(() if "home" in step or len(values) > 2 else outcomes)
         talking = [flow for flow in self.traffic.open if flow.port == HTTP]
         with self.traffic.meanwhile(talking, self.must_stay_denied(step, values, outcomes)) as leaks:
             try:
-                if "fault" in step:
+                if step.get("fault") in SPARES:
+                    found["spare"] = getattr(self, step["fault"])(step["at"])
+                elif "fault" in step:
                     self.fault(step["fault"], step["at"])
                 elif "refuse" in step:
                     found["refusal"] = self.try_refused(step["refuse"], step["at"])
@@ -322,11 +358,13 @@ class Walk:
                 self.undo.clear()
                 self.portal.by_file(before)
                 follow(after, before)
+            if self.state["b2.standby"]:  # the model knows only the first gateway's public addresses
+                self._hand_over(STANDBY, "b2")
             found["applied"] = until(self.limit_s, lambda: self.portal.pending(self.state), 1)
         applied_s = time.monotonic() - began
         found["leak"] = sorted(map(str, leaks))
         self.traffic.each(self.traffic.push, self.traffic.accepted)
-        found["reach"] = self.check_reach()
+        found["reach"] = self.check_reach(self.outcomes)
         found["explain"] = self.check_explain(earlier, step.get("explain", "")) if "home" not in step else []
         found["open"] = self.check_open(step, before, earlier)
         found["dhcp"] = self.check_dhcp()

@@ -15,6 +15,7 @@ from tests.system.walk.steps import draw_jump, reduced
 LEFT_OUT = {
     "changes no packet": {
         "wan.site_pairs": "has_fast_samples",
+        "wan.standby_gateways": "router_id",
         "chains.chains": "title packet_bytes slo_p99_ms keeps_awake copy_of",
         "chains.attachment_points": "variables server_prefixes",
         "chains.nf_types": "slug title description profile service provenance implementation",
@@ -34,9 +35,7 @@ LEFT_OUT = {
         "wan.networks": "vlan",
         "wan.lan_settings": "connection_helpers",
     },
-    "needs machines that the walk lacks: tests/system/test_takeover.py, shop, internet and boxes": {
-        "wan.standby_gateways": "gateway device addresses router_id",
-        "wan.site_pairs": "headquarters_rank",
+    "needs machines that the walk lacks: tests/system/internet and boxes": {
         "wan.gateway_routing": "public_addresses",
         "wan.bgp_neighbours": "gateway address remote_as local_as allowed_prefixes max_prefixes "
         "announces_default password",

@@ -69,6 +69,7 @@ WORK = [
     ("chains.replan", [LIVE_CHAIN]),
     ("chains.replan", [alarm("chains.failover_blocked", lasts=True)]),
     ("chains.replan", [alarm("chains.appliance_down", lasts=True)]),
+    ("chains.check_settings", [alarm("chains.runs_routed", lasts=True)]),
     ("chains.check_load", [LIVE_CHAIN]),
     ("cluster.read", [row("cluster.Cluster")]),
     ("mptcp.sweep", [row("mptcp.AssociationDomain")]),
