@@ -75,11 +75,9 @@ class AttachmentForm(GuidedForm):
         help_text="Otherwise they run on separate chain servers.",
     )
     mode = forms.ChoiceField(
-        choices=[
-            ("", "Automatic (routed on a WAN gateway's ports, else transparent)"),
-            *AttachmentMode.choices,
-        ],
+        choices=[("", "Automatic"), *AttachmentMode.choices],
         required=False,
+        help_text="Automatic: routed on a WAN gateway's ports, else transparent.",
     )
     lan_interface = forms.CharField(
         label="LAN interface",

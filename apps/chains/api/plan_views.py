@@ -145,7 +145,7 @@ class PlanViewSet(ReadViewSet):
     @extend_schema(responses=OpenApiTypes.OBJECT, filters=False)
     @action(detail=True, pagination_class=None, url_path="ended-connections")
     def ended_connections(self, request: Request, pk: int) -> Response:
-        """Return the open ``connections`` that the plan's header rules would end. ``unknown`` says why more might."""
+        """Return the open ``connections`` that the plan's header rules would end. ``unknown`` explains any gap."""
         check_filters(request, (), paged=False)
         return Response(ended_by(self.get_object()))
 
