@@ -47,6 +47,7 @@ def log_panel(title: str, entries: QuerySet[DeniedConnection], *, is_recorded: b
         [Cell(each) for each in (age_text(at.timestamp()), *connection, f"{count:,}", rule)]
         for at, *connection, count, rule in entries.values_list(*columns)[:ENTRIES_SHOWN]
     ]
+    more = f" These are the newest {ENTRIES_SHOWN}; the API lists all." if len(rows) == ENTRIES_SHOWN else ""
     return SitePanel(
         title,
         LOG_COLUMNS,
@@ -54,7 +55,7 @@ def log_panel(title: str, entries: QuerySet[DeniedConnection], *, is_recorded: b
         "No denied connections."
         if is_recorded
         else "Denied connections are logged only while usage is recorded.",
-        note=f"The newest {ENTRIES_SHOWN}; the API lists all." if len(rows) == ENTRIES_SHOWN else "",
+        note=f"Drops by a chain or by the firewall towards providers are not listed.{more}",
     )
 
 
