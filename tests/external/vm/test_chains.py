@@ -22,3 +22,13 @@ def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
     wait_for_value(
         lambda: seen_as(host, HQ_HOST, OTHER_PORT), HOST, "the denied port answers without the chain"
     )
+
+
+def test_a_chain_filters_inbound_traffic_beside_qos(branch: Branch):
+    client = branch.network.hqhost
+    with branch.changed(traffic_classes=["voice", "bulk"], internet_access="local"):
+        wait_for_value(lambda: seen_as(client, HOST, OTHER_PORT), HQ_HOST, "it answers without the chain")
+        assert branch.gateway.run("ip -br link show type ifb").strip(), "downloads pass an IFB device"
+        with site_chain(branch):
+            wait_for_value(lambda: seen_as(client, HOST), HQ_HOST, "the open port answers")
+            assert seen_as(client, HOST, OTHER_PORT) == ""

@@ -51,9 +51,10 @@ ALLOTTED = (
 )
 TUNNEL_ADDRESSES = r", '169\.254\.[-./\d]+'"  # in a set, nft merges those that happen to be adjacent
 # Ports stay as they were set up, and a host stays with a backup provider while it has flows there.
+# The agent keeps its own routes to the portal (protocol 219) for ten minutes.
 MAY_STAY = (
     r"fe80:|ff00::/8|^link lanb|wall[01]|^qdisc noqueue|172\.31\.0\.3|promote_secondaries"
-    r"|chain break_out . ip saddr"
+    r"|chain break_out . ip saddr|proto 219"
 )
 
 

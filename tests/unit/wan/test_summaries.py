@@ -7,12 +7,13 @@ from django.db import connection
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import SITE_LEASE
-from apps.wan.models import ClassMonth, LinkState, SitePair
+from apps.wan.models import ClassMonth, LinkState, SitePair, WanLink
 from apps.wan.models.lan import LanReport, LanSettings, UsageHour
 from apps.wan.selectors import goodput_list
 from apps.wan.selectors.capacity import capacity_of
 from apps.wan.selectors.summaries import wan_metrics
 from apps.wan.services.minutes import minutes_pack
+from apps.wan.services.samples import latest_set
 from apps.wan.tasks import reconcile, rollup
 from nfvportal.health.heartbeats import valkey
 from nfvportal.inventory import leases
@@ -210,3 +211,9 @@ def test_leases_are_capped_and_scripts_leave_some_for_pages(granted):
                 f"{kind}{number}", role=ROLE, key=kind, device_ids=lambda: [1], is_script=kind == "script"
             )
     assert granted == ["script"] * 50 + ["page"] * 50
+
+
+def test_the_summary_of_a_link_that_was_just_deleted_costs_no_other(pair):
+    link = WanLink.objects.order_by("pk").last().pk
+    assert latest_set((pk, timezone.now(), 8, 1, 0, 0, 0, 0, 60) for pk in (link, link + 1)) == {link}
+    connection.check_constraints()

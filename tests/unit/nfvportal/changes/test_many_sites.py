@@ -112,3 +112,9 @@ def test_a_window_covers_the_sites_of_its_tag(db):
         False,
     ]
     assert Silence.objects.during(window.ends_at, window.ends_at) == []
+
+
+def test_the_preview_warns_of_a_gateway_without_vlans(admin):
+    Device.objects.update(capabilities={wire.KERNEL_SUPPORT: {"vlan": False}})
+    page = FormPage(admin, "/sites/change/?what=wan.networks:network&named=lan&sites=shop")
+    assert "A network with a VLAN cannot work on shop-gw" in page.send(vlan_mode="set", vlan=7).text

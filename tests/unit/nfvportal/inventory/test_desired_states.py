@@ -236,3 +236,17 @@ def test_any_history_ends_with_what_the_database_says(seed: int) -> None:
         agents[name].listen(device)
         assert agents[name].held == wanted(device), (seed, name)
         assert all(answer.is_applied for answer in answers_of([device.pk])), (seed, name)
+
+
+@pytest.mark.parametrize(("boot_id", "word"), [("boot", "applied"), ("another", "waiting")])
+def test_a_restarted_agent_has_applied_nothing_until_it_says_so(boot_id, word):
+    device, agent = make("a", ["test.one"]), Agent()
+    marked_reconcile()
+    agent.connect(device)
+    marked_reconcile()
+    agent.listen(device)
+    devices_online([(device.pk, "t", GoOnline("1", boot_id, {}, 2, device.name, ("test.one",)))])
+    marked_reconcile()
+    assert [each.word for each in answers_of([device.pk])] == [word]
+    Agent().listen(device)
+    assert [each.word for each in answers_of([device.pk])] == ["applied"]
