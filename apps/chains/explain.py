@@ -19,11 +19,10 @@ from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets import packet as frames
-from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
-from apps.chains.engine.packets.protocols import ACK, ECHO_REPLY_6
 from apps.chains.engine.plane.return_path import direction_of, functions_back, opposite_of
 from apps.chains.mapping import planned_chain
 from apps.chains.models import AttachmentPoint, Deployment, ManagedChain, NfType
+from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.inventory.models import Interface
 from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
@@ -31,10 +30,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.trace_records import Packet
 from nfvportal.plugins import Explanation, Inspection, Step
 
-# The implementations whose decision about a first packet follows from its headers.
-HEADER_ONLY: Final = ("firewall", "nat", "load_balancer", "monitor", "header_enrichment", "waiter")
 MAX_RULES: Final = 4096
-_SYN: Final = 0x02
 Facts = Mapping[str, Any]
 
 
@@ -201,17 +197,6 @@ def _estimate(nf: NfInstance, packet: Packet) -> Inspection:
 
 def _title(nf: NfInstance) -> str:
     return f"The function {nf.name}" + ("" if nf.name == nf.type else f" ({nf.type})")
-
-
-def frame_of(packet: Packet, *, is_reply: bool = False) -> frames.Packet:
-    """Return the frame that opens a connection, or the one that answers it."""
-    source, destination = (ip_address(end).packed for end in (packet.source, packet.destination))
-    parts = FrameParts(
-        source, destination, packet.protocol_number, b"", packet.source_port or 1, packet.destination_port,
-        tos=packet.dscp << 2, tcp_flags=_SYN | ACK * is_reply,
-        icmp=(ECHO_REPLY_6 if packet.version == 6 else 0, 0) if is_reply else None,
-    )  # fmt: skip
-    return frames.parse(build_frame(parts))
 
 
 def _packet_of(frame: frames.Packet, before: Packet) -> Packet:

@@ -7,11 +7,11 @@ from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, read_match
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.plane.return_path import functions_back
-from apps.chains.explain import HEADER_ONLY, frame_of
 from apps.chains.formats.connections import OpenConnections
 from apps.chains.mapping import planned_chain, rule_of
 from apps.chains.models import NfType, Plan
 from apps.chains.selectors.attachments import classifier_of_plan, deployments_beside
+from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
 from apps.chains.specs import CLASSIFIER_ROLE, TRACKING_SINCE, matches_of
 from nfvportal.inputs.records import record
 from nfvportal.inventory.agent_messages import NoAnswerError, Question

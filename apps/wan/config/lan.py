@@ -9,12 +9,12 @@ from django.db.models import Count, Model, Q, QuerySet
 from apps.wan.api import lan
 from apps.wan.config import policy_names
 from apps.wan.config.gateway_section import GatewaySection
-from apps.wan.config.renumbering import renumbering_warnings
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import rules_of
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.forms import rows
 from apps.wan.models.lan import LanNetwork, ZonePolicy
+from apps.wan.selectors.renumbering import renumbering_warnings
 from apps.wan.services.lan import lan_delete, lan_save
 from apps.wan.specs.lan import MAC_BLOCKS_SINCE, unsupported_options
 from nfvportal.config.models import ChangeRecord

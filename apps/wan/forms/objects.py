@@ -8,8 +8,8 @@ from django import forms
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
 
-from apps.wan.config.renumbering import renumberings
 from apps.wan.selectors.lan import LanStatus
+from apps.wan.selectors.renumbering import renumberings
 from apps.wan.services.pairs import alternatives_of
 from nfvportal.changes.edits import Applied
 from nfvportal.changes.forms import SectionForm
