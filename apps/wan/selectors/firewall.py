@@ -29,7 +29,12 @@ def rule_hits(status: LanStatus) -> list[dict[str, Any]]:
     policy = status.settings.zone_policy
     numbered = [(at, rule.text) for at, rule in enumerate(rules_of(policy.rules if policy else ()), 1)]
     hits, rows = dict(status.report.rule_hits), []
-    for number, text in (*numbered, *((None, each) for each in PRESET_DENIALS.values())):
+    presets = [
+        (None, text)
+        for name, text in PRESET_DENIALS.items()
+        if name != "blocked" or status.settings.blocked_hosts
+    ]
+    for number, text in (*numbered, *presets):
         count, last_s = hits.pop(rule_key(text), (0, None))  # of equal rules, only the first is ever reached
         rows.append({"number": number, "rule": text, "hit_count": count, "last_hit_at_s": last_s})
     return rows
