@@ -37,6 +37,7 @@ def test_policy_is_saved_and_providers_appear(admin_page: Page, portal: WholePor
         page.get_by_label("Access", exact=True).first.select_option("off")
         page.get_by_label("Health check targets").fill("192.0.2.6, 192.0.2.7")
         page.get_by_role("button", name="Save").click()
+        page.get_by_role("button", name="Confirm").click()
         expect(page.locator("#internet-summary")).to_contain_text("Backup traffic: off.")
         expect(page.locator("#providers tr", has_text="fiber")).to_contain_text(
             "No reply from 192.0.2.6, 192.0.2.7"

@@ -81,7 +81,7 @@ class Portal:
             if all(row[name] == old[name] for name in KEYS[section])
         )
         return (
-            self.api("PATCH", path, {name: new[name] for name in new if new[name] != old[name]})
+            self.api("PATCH", path, {name: new[name] for name in new if new[name] != old.get(name)})
             if new
             else self.api("DELETE", path)
         )

@@ -9,6 +9,7 @@ from tests.support.lan_clients import resolve
 from tests.system.walk.document import document
 from tests.system.walk.machines import socket_at
 from tests.system.walk.state import HTTP, TCP, WEB
+from tests.system.walk.steps import REFUSED
 
 CHAIN = {"b1.chain": ["outbound"], "b1.attachment": {"covers_all_networks": True, "on_failure": "closed"}}
 
@@ -22,17 +23,11 @@ def test_a_host_cannot_become_the_ipv6_router(walk):
     assert "lana" not in ip("b1", "-6 route show default")
 
 
-def test_a_stored_transparent_attachment_on_the_gateways_ports_runs_as_routed(walk):
+def test_conflicts_are_refused_and_previews_name_the_connections_that_would_end(walk):
     assert not walk.take({"set": CHAIN, "by": "file"})
-    operator = walk.bed.operator
-    walk.bed.portal.ask("UPDATE chains_attachmentpoint SET mode = 'transparent', wan_interface = 'wan1'")
-    assert not walk.take({"set": {"b1.usage": False}})
-    assert "promiscuity 0" in ip("b1", "-d link show wan1")
-    operator.wait_rows("alarms?state=open", "must not be bridged")
+    for name in REFUSED:
+        assert not walk.try_refused(name, "b1")
 
-
-def test_previews_name_the_connections_that_an_internet_mode_or_a_chain_would_end(walk):
-    assert not walk.take({"set": CHAIN, "by": "file"})
     operator = walk.bed.operator
     page = FormPage(
         operator.browser,

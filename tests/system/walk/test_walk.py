@@ -7,7 +7,7 @@ import pytest
 from tests.support.split_marker import needs_suricata
 from tests.system.walk.pairwise import configurations
 from tests.system.walk.session import read_steps
-from tests.system.walk.steps import REFUSED, SPARES
+from tests.system.walk.steps import SPARES
 
 
 @pytest.mark.parametrize(
@@ -30,5 +30,3 @@ def test_every_pair_of_features(walk):
             assert not walk.take({"fault": kind, "at": "b2"})
             untried.remove(kind)
     assert not untried
-    for name in REFUSED:
-        assert not walk.try_refused(name, "b1")
