@@ -36,7 +36,7 @@ def assert_routed_and_filtered(operator):
 
 @pytest.mark.skipif(not has_release(RELEASE), reason="needs a full clone")
 def test_the_bridge_ends_before_the_agent_is_updated(bed, operator, tmp_path, request):
-    release_extract(RELEASE, tmp_path, "nfvportal", "apps")
+    release_extract(RELEASE, tmp_path, "nfvportal", "apps", "pyproject.toml", "manage.py")
     bed.serve("hq-host", "mirror")
     bed.serve("b2-host", "mirror")
     ip("isp-a", "address add 10.12.1.99/24 dev br0")

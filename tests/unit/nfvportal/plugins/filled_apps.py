@@ -149,6 +149,7 @@ def lan_fill(actor):
         domain="shop.test",
         forwarded_domains=["corp.test=10.2.0.53"],
         connection_helpers=["ftp"],
+        blocked_hosts=["02:00:00:00:00:66"],
     )
     gateway = first.gateway_b
     add(lan.LanSettings, has_resolver=False, name_servers=["10.2.0.53"], counts_usage=False)
