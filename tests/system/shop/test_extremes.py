@@ -59,6 +59,7 @@ VALUES = {
     "dhcp_options": [[f"{number}=text:{'x' * 100}" for number in range(223, 255)]],
     "forwarded_domains": [many("d{}.test=10.20.0.53", 32)],
     "connection_helpers": [["ftp", "tftp", "sip", "pptp"]],
+    "blocked_hosts": [many("02:00:00:00:ff:{:02x}", 256)],
     "sources": [[ALL], many("10.30.{}.0/24", 32)],
 }
 
