@@ -160,7 +160,7 @@ class AttachmentForm(GuidedForm):
             roles_remove(device=device, roles=[SERVER_ROLE], actor=actor)
         fields = {name: data[name] for name in EDITABLE}
         ports = {name: data[name] for name in ("lan_interface", "wan_interface")}
-        fields["mode"] = data["mode"] or mode_of(AttachmentPoint(device=device, **ports))
+        fields["mode"] = data["mode"] or mode_of(AttachmentPoint(device_id=device.pk, **ports))
         defaults = (
             AttachmentPoint(wan_interface="")
             if fields["mode"] == AttachmentMode.ROUTED

@@ -140,10 +140,13 @@ def test_a_chain_that_is_removed_has_no_alarms(fabric: Devices) -> None:
 def test_a_chain_whose_packets_all_go_elsewhere_is_told_before_and_after(fabric: Devices) -> None:
     first = deployed(runnable("first"))
     second = runnable("second", match={"src": "10.0.0.0/8"})
-    assert overlaps_of(plan_of(second)) == ["second has precedence for traffic that also matches first"]
+    skips = "that traffic skips vpn, monitor, firewall, load-balancer of"
+    assert overlaps_of(plan_of(second)) == [
+        f"second has precedence for traffic that also matches first; {skips} first"
+    ]
     third = runnable("third")
     plan = plan_of(third)
-    assert overlaps_of(plan) == ["first has precedence and matches all traffic of third"]
+    assert overlaps_of(plan) == [f"first has precedence and matches all traffic of third; {skips} third"]
     deployed(third, plan)
     alarm = Alarm.objects.get(kind="chains.overshadowed", lasts=True)
     assert (alarm.subject, "first has precedence" in alarm.words) == ("third", True)
