@@ -26,7 +26,7 @@ class Portal:
     """Unlike the operator's own methods, these let the walk go on after a refusal."""
 
     def __init__(self, operator):
-        self.operator = operator
+        self.operator, self.devices = operator, []
 
     def api(self, method, path, body=None):
         """Make a request, and wait for its job if it has one."""
@@ -159,12 +159,14 @@ class Portal:
             self.api("POST", "interfaces/actions/wan.release/", {"name": f"own-{site}"})
 
     def pending_devices(self):
-        return [
-            f"{device['name']} {row['role']} {row['word']} {row['reason']}"
-            for device in self.rows("inventory/devices/")
-            for row in self.api("GET", f"inventory/devices/{device['id']}/desired-states/")
-            if row["word"] != "applied"
-        ]
+        """Return the open work of one device. The last busy one is asked first, which saves most requests."""
+        self.devices = self.devices or self.rows("inventory/devices/")
+        for at, device in enumerate(self.devices):
+            rows = self.api("GET", f"inventory/devices/{device['id']}/desired-states/")
+            if rows := [row for row in rows if row["word"] != "applied"]:
+                self.devices.insert(0, self.devices.pop(at))
+                return [f"{device['name']} {row['role']} {row['word']} {row['reason']}" for row in rows]
+        return []
 
     def pending(self, state):
         """Return what the portal does not show as done."""

@@ -34,6 +34,29 @@ REFUSED = {
 }
 
 
+def draw_rules(dice, old, host_address):
+    pick = dice.choice
+    if dice.random() < len(old) / 5:
+        return dice.sample(old, len(old) // 2)
+    if dice.random() < 0.15:
+        return [f"deny {host_address} to any", *old]
+    ends = [
+        "any",
+        "any",
+        "internet",
+        "sites",
+        "network:a",
+        "network:b",
+        f"zone:{pick(ZONES)}",
+        f"site:{pick(list(SITES))}",
+    ]
+    service = pick(("", "tcp", f"tcp:{TCP}", f"udp:{UDP}", "icmp", f"tcp:{HTTP} udp"))
+    return [
+        f"{pick(('allow', 'deny'))} {pick(ends)} to {pick([*ends, 'gateway'])} {service}".strip(),
+        *old,
+    ]
+
+
 def draw_value(dice, state, site, name):
     old, pick = state[f"{site}.{name}"], dice.choice
     host = pick([site + each for each in "ab" if state[f"{site}.{each}"]])
@@ -51,25 +74,7 @@ def draw_value(dice, state, site, name):
             field = pick(["subnet", "ipv6"] + ["zone"] * 2 * (name == "b"))
             return old | {field: new[field]} if old else new
         case "rules":
-            if dice.random() < len(old) / 5:
-                return dice.sample(old, len(old) // 2)
-            if dice.random() < 0.15:
-                return [f"deny {address(state, host)} to any", *old]
-            ends = [
-                "any",
-                "any",
-                "internet",
-                "sites",
-                "network:a",
-                "network:b",
-                f"zone:{pick(ZONES)}",
-                f"site:{pick(list(SITES))}",
-            ]
-            service = pick(("", "tcp", f"tcp:{TCP}", f"udp:{UDP}", "icmp", f"tcp:{HTTP} udp"))
-            return [
-                f"{pick(('allow', 'deny'))} {pick(ends)} to {pick([*ends, 'gateway'])} {service}".strip(),
-                *old,
-            ]
+            return draw_rules(dice, old, address(state, host))
         case "forward1" | "forward2":
             protocol, port = pick((("tcp", TCP), ("tcp", HTTP), ("udp", UDP)))
             via = "providers" if site == "hq" else pick(("providers", "headquarters"))
