@@ -1,6 +1,7 @@
 """Configuration sections of ``chains``: NF types, attachment points, and chains with whether they are deployed."""
 
 from collections.abc import Collection, Iterator, Sequence
+from copy import copy
 from functools import cached_property
 from typing import Any
 
@@ -11,11 +12,13 @@ from apps.chains.api.appliance_views import ApplianceSerializer
 from apps.chains.api.attachment_views import AttachmentPointSerializer
 from apps.chains.api.rule_set_views import RuleSetSerializer, SignatureOverrideSerializer
 from apps.chains.api.serializers import ChainBodySerializer, NfTypeBodySerializer
+from apps.chains.coverage import bridging_conflict
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import declared_profile, definition_of
 from apps.chains.models import (
     Appliance,
+    AttachmentMode,
     AttachmentPoint,
     Chain,
     Deployment,
@@ -166,6 +169,16 @@ class AttachmentPoints(Section):
         added = [need for need in attachment_needs(vars(point)) if need not in before]
         self.warnings += kernel_warnings([point.device], added)
         return point
+
+    def save_from_file(self, row: AttachmentPoint | None, fields: Data) -> AttachmentPoint:
+        """Route a gateway's own ports, which the files of releases up to 0.11 may ask to bridge."""
+        wanted = copy(row) if row else AttachmentPoint()
+        for name, value in fields.items():
+            setattr(wanted, name, value)
+        if fields.get("mode") and (use := bridging_conflict(wanted)):
+            self.warnings.append(f"{wanted.device.name} is routed, not transparent: {use.port} {use.purpose}")
+            fields = {**fields, "mode": AttachmentMode.ROUTED.value, "propagates_link_state": False}
+        return self.save(row, fields)
 
     def delete(self, row: AttachmentPoint) -> None:
         """Delete one that carries no chain."""

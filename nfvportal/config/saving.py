@@ -114,7 +114,7 @@ class Saver:
                     raise InvalidInputError("", "was deleted during this run")
                 before = stored_data(section, row)
                 current_recorder().remember(section.name, [row])
-                section.save(row, section.validate(row, write.data))
+                section.save_from_file(row, section.validate(row, write.data))
                 after = stored_data(section, rows.first() or row)
                 transaction.set_rollback(before == after)
         except REJECTIONS as error:
@@ -131,7 +131,7 @@ class Saver:
             try:
                 fields = section.validate(None, write.data)
                 with transaction.atomic():
-                    created[write.entry] = section.save(None, fields)
+                    created[write.entry] = section.save_from_file(None, fields)
             except REJECTIONS as error:
                 self._reject(write.entry, error)
         current_recorder().add(created.values())

@@ -150,6 +150,10 @@ class Section:
         """
         raise NotImplementedError
 
+    def save_from_file(self, row: Any | None, fields: Any) -> Model:
+        """Save the entry of a file. Override it to convert what an earlier release exported, and ``save`` refuses."""
+        return self.save(row, fields)
+
     def delete(self, row: Any) -> None:
         """Delete an object, with an audit entry.
 
