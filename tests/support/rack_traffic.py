@@ -13,6 +13,7 @@ from tests.support.waiting import PATIENCE_S
 
 INTERFACE = "lan0"
 LOOK_EVERY_S = 0.05
+ARP = b"\x08\x06"  # the hosts probe their neighbours for seconds after an earlier test's connection
 
 
 def send(path: Path, rate_pps: float) -> dict[str, float]:
@@ -45,7 +46,7 @@ def capture(path: Path, count: int, idle_s: float, due: int) -> dict[str, float]
     while len(frames) < count:
         end_after_s = idle_s if len(frames) >= due else PATIENCE_S / 2
         if poll.poll((end_after_s if is_sent else LOOK_EVERY_S) * 1000):
-            frames += [(time.time_ns() // 1000, frame) for frame in link.frames()]
+            frames += [(time.time_ns() // 1000, frame) for frame in link.frames() if frame[12:14] != ARP]
         elif is_sent:
             break
         is_sent = path.with_suffix(".sent").exists()

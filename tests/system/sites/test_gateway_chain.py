@@ -14,6 +14,11 @@ from tests.system.chain_checks import CLOSED, DENY, OPEN, explain
 HEADQUARTERS = "10.20.0.10"
 
 
+def counted(operator, counter):
+    newest = operator.get("chains/chains/branch/latency/")["newest"]
+    return newest["counters"].get(counter, 0) if newest else 0
+
+
 def test_a_chain_on_a_gateway_filters_through_a_failover(bed, operator: Operator):
     bed.serve("hq-host", "mirror")
     operator.attach(site="b2", name="b2-gw", mode="routed", lan_interface="lan0")
@@ -38,9 +43,8 @@ def test_a_chain_on_a_gateway_filters_through_a_failover(bed, operator: Operator
         operator.wait(lambda: operator.states()["b2-fiber"] == "down", "the link is down")
         wait_until(lambda: mirrored("b2-host", HEADQUARTERS, OPEN), "the open port answers")
         assert mirrored("b2-host", HEADQUARTERS, CLOSED) == ""
-    latest = operator.get("chains/chains/branch/latency/")["newest"]
-    assert latest["counters"]["out"] > 1000, "the transfer went through the chain"
-    assert latest["counters"]["offloaded"] > 1000, "the kernel forwarded it"
+    operator.wait(lambda: counted(operator, "out") > 1000, "the transfer went through the chain")
+    operator.wait(lambda: counted(operator, "offloaded") > 1000, "the kernel forwarded it")
 
     operator.run_job("chains/chains/branch/remove")
     operator.detach(gateway)
