@@ -5,7 +5,6 @@ No packet is injected and nothing changes. All calls block.
 
 import contextlib
 import errno
-import json
 import os
 import socket
 import time
@@ -13,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.listeners import listeners
@@ -28,8 +27,8 @@ from nfvportal.linux.nft_expressions import (
     UnknownError,
 )
 from nfvportal.linux.nft_interpreter import Interpreter, Ruleset
+from nfvportal.linux.nft_listing import nft_entries
 from nfvportal.linux.nft_state import table_dormancy
-from nfvportal.linux.nftables import nft
 from nfvportal.linux.route_lookup import NOT_FORWARDED, Found, RouteLookup
 from nfvportal.linux.trace_records import MAX_EVENTS, Packet, Trace, TraceEvent
 from nfvportal.linux.uplinks import find_uplink
@@ -84,11 +83,7 @@ def _read_ruleset() -> Ruleset:
     # By netlink, because nft 1.0.6 lists garbage as the flags of a table.
     if not (tables := table_dormancy()):
         return Ruleset({"nftables": []})
-
-    def keep(item: dict[str, Any]) -> dict[str, Any]:
-        return item  # a Python callback lets other threads, such as link probing, run during a long parse
-
-    listing = json.loads(nft("--json", "--numeric", "list", "ruleset"), object_hook=keep)
+    listing = {"nftables": nft_entries(is_numeric=True)}
     return Ruleset(listing, {table for table, is_dormant in tables.items() if is_dormant})
 
 

@@ -15,6 +15,7 @@ from apps.wan.engine.firewall_rules import iptables_tables, nft_table
 from apps.wan.formats.pair_spec import TUNNEL_NAME, GatewayLink, PairSpec
 from nfvportal.linux.commands import CommandError, ProgramMissingError, run_command
 from nfvportal.linux.conntrack import table_fill
+from nfvportal.linux.nft_listing import nft_entries
 from nfvportal.linux.nftables import FAMILIES
 from nfvportal.linux.numbers import PROXY_MARK
 from nfvportal.linux.uplinks import interface_addresses
@@ -78,9 +79,7 @@ def nft_tables() -> list[Table]:
         command = ["list", "table", family, name]
         # Some releases omit table flags from JSON, or garble them.
         if family in ("inet", *IPTABLES) and "flags dormant" not in run_command(["nft", "--terse", *command]):
-            tables.append(
-                nft_table(family, name, json.loads(run_command(["nft", "--json", *command]))["nftables"])
-            )
+            tables.append(nft_table(family, name, nft_entries((family, name))))
     return tables
 
 

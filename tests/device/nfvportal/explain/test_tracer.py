@@ -5,7 +5,9 @@ import time
 from dataclasses import replace
 from pathlib import Path
 from random import Random
+from unittest import mock
 
+from nfvportal.linux import nft_listing
 from nfvportal.linux.commands import run_command
 from nfvportal.linux.nftables import nft
 from nfvportal.linux.trace_records import Packet
@@ -133,6 +135,20 @@ def test_a_rule_that_cannot_be_evaluated_matters_only_if_it_can_change_the_path(
     install("")
     run_command(["iptables-nft", "-A", "FORWARD", "-m", "conntrack", "--ctstate", "NEW", "-j", "REJECT"])
     assert trace_packet(WEB).last("depends").value == "the iptables match conntrack"
+
+
+@in_namespace
+def test_a_listing_that_ends_at_a_tables_flags_is_read_in_parts():
+    def truncated(*words):
+        return nft(*words)[: 150 if {"ruleset", "table"} & set(words) else None]
+
+    add_router()
+    table = "table inet own { set web { type inet_service; elements = { 80 }; }"
+    forward_chain('tcp dport @web drop comment "no web"', table=table)
+    whole = [each for each in nft_listing.nft_entries(("inet", "own")) if "table" not in each]
+    with mock.patch.object(nft_listing, "nft", truncated):
+        assert trace_packet(WEB).last("drop").reason == "no web"
+        assert sorted(map(str, nft_listing.nft_entries(("inet", "own")))) == sorted(map(str, whole))
 
 
 @in_namespace
