@@ -74,6 +74,7 @@ class FailoverTest:
             frame = self.trip.frame(deadline_s, f"wan.link_failed of {self.fault_link}")
             if frame.get("topic") == "events" and frame.get("event") == "wan.link_failed":
                 break
+        self.trip.subscribe("events")  # the demo sends at full rate for as long as the WAN is watched
 
         def record() -> dict[str, Any] | None:
             rows = self.browser.rows("/api/v1/wan/failovers/")

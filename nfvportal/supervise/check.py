@@ -124,11 +124,11 @@ def poll(what: str, within_s: float, ask: Callable[[], Any]) -> Any:
     Raises:
         CheckError: not within ``within_s`` seconds.
     """
-    deadline_s = time.monotonic() + within_s
+    started_s = time.monotonic()
     while not (answer := ask()):
-        if time.monotonic() > deadline_s:
+        if (waited_s := time.monotonic() - started_s) > within_s:
             raise CheckError(f"timed out after {within_s:.0f} s: {what}")
-        time.sleep(0.25)
+        time.sleep(min(2.0, 0.25 + waited_s / 10))  # each question takes CPU time from the work
     return answer
 
 
