@@ -30,6 +30,7 @@ from nfvportal.lib.errors import InvalidInputError
 from nfvportal.linux.commands import CommandTimeoutError
 from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
 from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
+from nfvportal.linux.nft_state import table_dormancy
 from nfvportal.linux.nftables import NftTable, chain, has_table, nft
 from nfvportal.linux.numbers import (
     PROXY_BEFORE_INPUT,
@@ -254,6 +255,8 @@ def _shut_out() -> list[tuple[str, int]]:
 
 def _way_around() -> str:
     """Return why the proxy would be a way around this device's firewall; empty: it would not."""
+    if all(name.startswith("nfvportal_") for _, name in table_dormancy()):
+        return ""  # listing our own rules would cost more than the rest of a reconciliation
     tables = re.split(r"^(?=table )", nft("--terse", "list", "ruleset"), flags=re.MULTILINE)
     others = [table for table in tables if not re.match(r"table \w+ nfvportal_", table)]
     if any(map(FORWARD_FILTER.search, others)) and not any(f"{PROXY_MARK:#x}" in table for table in others):
