@@ -50,12 +50,24 @@ def rows():
         yield best
 
 
+def rows_with_standby(found):
+    """Return the fewest rows that have all values. A standby doubles the work of its branch."""
+    parts = (part for size in range(len(found)) for part in itertools.combinations(found, size + 1))
+    values = set().union(*all_pairs())
+    return next(
+        part for part in parts if {each for row in part for pair in pairs_of(row) for each in pair} == values
+    )
+
+
 def configurations():
-    """Yield states. Each has two rows, one at each branch; b2 also has its standby."""
+    """Yield states. Each has two rows, one at each branch; in the last ones, b2 also has its standby."""
     found = list(rows())
-    for number in range(0, len(found), 2):
-        state = FIRST | {"hq.connects": number % 4 == 0, "b2.standby": True}
-        for site, row in zip(BRANCHES, found[number:], strict=False):
+    with_standby = rows_with_standby(found)
+    found.sort(key=lambda row: row in with_standby)
+    half = len(found) // 2
+    for number, both in enumerate(itertools.zip_longest(found[half:], found[:half])):
+        state = FIRST | {"hq.connects": number % 2 == 0, "b2.standby": both[0] in with_standby}
+        for site, row in zip(reversed(BRANCHES), filter(None, both), strict=False):
             own = {name: values[at] for (name, values), at in zip(FEATURES.items(), row, strict=True)}
             own["b"] = {"subnet": 3, "zone": own.pop("zone"), "ipv6": "global"}
             own["attachment"] = {"covers_all_networks": True, "on_failure": "closed"}

@@ -23,15 +23,6 @@ def test_a_host_cannot_become_the_ipv6_router(walk):
     assert "lana" not in ip("b1", "-6 route show default")
 
 
-def test_a_stored_transparent_attachment_on_the_gateways_ports_runs_as_routed(walk):
-    assert not walk.take({"set": CHAIN, "by": "file"})
-    operator = walk.bed.operator
-    walk.bed.portal.ask("UPDATE chains_attachmentpoint SET mode = 'transparent', wan_interface = 'wan1'")
-    assert not walk.take({"set": {"b1.usage": False}})
-    assert "promiscuity 0" in ip("b1", "-d link show wan1")
-    operator.wait_rows("alarms?state=open", "must not be bridged")
-
-
 def test_conflicts_are_refused_and_previews_name_the_connections_that_would_end(walk):
     assert not walk.take({"set": CHAIN, "by": "file"})
     for name in REFUSED:

@@ -1,5 +1,6 @@
 """The fixed part of the walk: its saved failures, and configurations in which every pair of features meets."""
 
+import itertools
 from pathlib import Path
 
 import pytest
@@ -7,6 +8,7 @@ import pytest
 from tests.support.split_marker import needs_suricata
 from tests.system.walk.pairwise import configurations
 from tests.system.walk.session import read_steps
+from tests.system.walk.state import BRANCHES
 from tests.system.walk.steps import SPARES
 
 
@@ -24,9 +26,9 @@ def test_every_pair_of_features(walk):
     for state in configurations():
         changed = {key: value for key, value in state.items() if value != walk.state[key]}
         assert not walk.take({"set": changed, "by": "file"})
-        for kind in [
-            kind for kind in untried if state[f"b2.{SPARES[kind]}"] and state["b2.internet"] == "headquarters"
-        ]:
-            assert not walk.take({"fault": kind, "at": "b2"})
-            untried.remove(kind)
+        for kind, site in itertools.product(SPARES, BRANCHES):
+            step = {"fault": kind, "at": site}
+            if kind in untried and state[f"{site}.internet"] == "headquarters" and walk.can_take(step):
+                assert not walk.take(step)
+                untried.remove(kind)
     assert not untried

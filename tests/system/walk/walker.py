@@ -325,7 +325,7 @@ class Walk:
         if "revert" in step and step["revert"] not in self.undo:
             return False
         if step.get("fault") in SPARES:
-            return self.state[f"{step['at']}.{SPARES[step['fault']]}"]
+            return self.state.get(f"{step['at']}.{SPARES[step['fault']]}")
         return is_valid(self.state | self.values_of(step)) and (
             "refuse" not in step or self.state[f"{step['at']}.attachment"]
         )
