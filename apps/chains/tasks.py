@@ -113,10 +113,10 @@ def check_settings() -> None:
 
 
 def check_settings_work(_now: Expression) -> Work:
-    """Transparent attachment points, chains that name networks, and alarms about either."""
+    """Transparent attachment points, live chains, and alarms about either."""
     return [
         setting_alarms.TRANSPARENT.all(),
-        setting_alarms.matching_by_name(),
+        setting_alarms.LIVE.all(),
         Alarm.objects.filter(kind__in=setting_alarms.KINDS, lasts=True),
     ]
 

@@ -62,6 +62,12 @@ def network_prefixes(device: Device) -> dict[str, list[str]]:
     return {name: each for app in apps for name, each in resolve_name(app.network_prefixes)(device).items()}
 
 
+def denied_sources(device: Device) -> list[str]:
+    """Return the addresses and prefixes that a device's own firewall denies as sources."""
+    apps = (app for app in (*registry().manifests, *registry().dormant) if app.denied_sources)
+    return sorted({each for app in apps for each in resolve_name(app.denied_sources)(device)})
+
+
 def _networks() -> Iterator[_Network]:
     rows = Interface.objects.order_by().exclude(addresses=[])
     for site, addresses, is_learned in rows.values_list("device__site", "addresses", "is_learned"):

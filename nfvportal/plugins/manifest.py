@@ -467,6 +467,7 @@ class AppManifest:
     host_panels: str = ""
     port_uses: str = ""
     network_prefixes: str = ""
+    denied_sources: str = ""
 
     @property
     def unchecked(self) -> list[str]:

@@ -234,6 +234,25 @@ ALARMS = {
         flaps=0,
         description="A network in a live chain's match was renamed or deleted. Under a new name, it skips the chain.",
     ),
+    "chains.sources_hidden": AlarmKind(
+        "NAT hides denied hosts",
+        "warning",
+        0,
+        0,
+        "/chains/{chain}/",
+        flaps=0,
+        description="A zone rule or block names a source address that a chain translates first, so it has no effect.",
+    ),
+    "chains.agent_bypasses": AlarmKind(
+        "Old agent can bypass chains",
+        "warning",
+        0,
+        0,
+        "/devices/",
+        flaps=0,
+        description="A WAN gateway with chains has an agent older than 0.12.0. With local break-out and QoS, a slice "
+        "or a reservation, inbound traffic skips a routed chain. Update the agent.",
+    ),
     "chains.site_chain_bypassed": AlarmKind(
         "Site's chain bypassed",
         "warning",

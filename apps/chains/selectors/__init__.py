@@ -47,6 +47,7 @@ from apps.chains.models import (
     Plan,
 )
 from apps.chains.selectors.attachments import deployments_beside
+from apps.chains.selectors.hidden_sources import hidden_source_warnings
 from apps.chains.specs import TRACKING_SINCE
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.selectors import about_filter, alarm_list
@@ -202,6 +203,8 @@ def overlaps_of(plan: Plan) -> list[str]:
     live = deployments_beside(plan).filter(is_active=True).select_related("chain__managed", "plan")
     found = [text for row in live.order_by("chain__name") for text in _precedence(plan, row)]
     missing = [f"There is no network {name}" for name in rule_of(plan.chain, plan).missing_networks]
+    for gateway in Device.objects.filter(name=plan.content.get("attachment", "")):
+        found += hidden_source_warnings(plan, gateway)
     return missing + found + ports_shared_of(plan)
 
 

@@ -3,17 +3,28 @@
 from collections.abc import Iterator
 from typing import Final
 
-from django.db.models import QuerySet
+from django.db.models import Q, QuerySet
 
 from apps.chains.coverage import bridging_conflict
+from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.mapping import rule_of
-from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment
+from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, NfType
+from apps.chains.selectors.hidden_sources import hidden_source_warnings
 from apps.chains.services.alarms import key_of
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.alarms.models import Alarm
 from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.inventory.models import Device
 
-RUNS_ROUTED, NETWORK_MISSING = KINDS = "chains.runs_routed", "chains.network_missing"
+KINDS: Final = (
+    "chains.runs_routed",
+    "chains.network_missing",
+    "chains.sources_hidden",
+    "chains.agent_bypasses",
+)
+RUNS_ROUTED, NETWORK_MISSING, SOURCES_HIDDEN, AGENT_BYPASSES = KINDS
+NO_BYPASS_SINCE: Final = (0, 12)
+LIVE: Final = Deployment.objects.filter(is_active=True)
 TRANSPARENT: Final = AttachmentPoint.objects.filter(
     mode=AttachmentMode.TRANSPARENT, device__roles__contains=[CLASSIFIER_ROLE]
 )
@@ -21,13 +32,13 @@ TRANSPARENT: Final = AttachmentPoint.objects.filter(
 
 def matching_by_name() -> QuerySet[Deployment]:
     """Return the live deployments whose match names networks."""
-    rows = Deployment.objects.filter(is_active=True, plan__content__match__has_key="networks")
+    rows = LIVE.filter(plan__content__match__has_key="networks")
     return rows.select_related("chain__managed", "plan")
 
 
 def settings_check() -> None:
     """Report the causes that last, and clear the others."""
-    lasting = {*_report_modes(), *_report_networks()}
+    lasting = {*_report_modes(), *_report_networks(), *_report_translations(), *_report_agents()}
     for kind, key in Alarm.objects.filter(kind__in=KINDS, lasts=True).values_list("kind", "key"):
         if (kind, key) not in lasting:
             alarm_clear(kind=kind, key=key)
@@ -49,3 +60,35 @@ def _report_networks() -> Iterator[tuple[str, str]]:
             words = f"Its attachment point has no network {', '.join(missing)}. Correct the match, and apply the chain."
             alarm_report(kind=NETWORK_MISSING, key=key, subject=name, words=words, data={"chain": name})
             yield NETWORK_MISSING, key
+
+
+def _report_translations() -> Iterator[tuple[str, str]]:
+    for slug in NfType.objects.filter(implementation="nat").values_list("slug", flat=True):
+        rows = LIVE.filter(plan__inputs__nfs__contains=[{"type": slug}]).select_related(
+            "chain__managed", "plan"
+        )
+        for row in rows:
+            gateway = Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first()
+            if gateway and (words := ". ".join(hidden_source_warnings(row.plan, gateway))):
+                name, key = row.chain.name, key_of(row.chain)
+                alarm_report(
+                    kind=SOURCES_HIDDEN, key=key, subject=name, words=f"{words}.", data={"chain": name}
+                )
+                yield SOURCES_HIDDEN, key
+
+
+def _report_agents() -> Iterator[tuple[str, str]]:
+    ids = set(LIVE.values_list(f"device_ids__{CLASSIFIER}", flat=True))
+    gateways = Device.objects.filter(pk__in=ids, roles__contains=["wan.gateway"])
+    for device in Device.objects.filter(Q(pk__in=gateways) | Q(standby_for__in=gateways)).only(
+        "name", "site", "agent_version"
+    ):
+        if device.is_agent_older(NO_BYPASS_SINCE):
+            key = f"device:{device.pk}"
+            words = (
+                f"With agent {device.agent_version}, QoS can let inbound traffic skip its chains. Update it."
+            )
+            alarm_report(
+                kind=AGENT_BYPASSES, key=key, subject=device.name, words=words, site_id=device.site_id
+            )
+            yield AGENT_BYPASSES, key

@@ -6,7 +6,10 @@ from typing import Any
 from django.db.models import Q, QuerySet
 
 from apps.wan.engine.site_prefixes import containing
+from apps.wan.engine.zones import rules_of
+from apps.wan.formats.lan_spec import is_mac
 from apps.wan.models import LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
+from apps.wan.models.lan import LanSettings
 from nfvportal.inventory.models import Device, LinkKind
 from nfvportal.inventory.selectors import links_of
 from nfvportal.plugins import PortUse
@@ -78,6 +81,15 @@ def routed_networks(gateway: Device) -> dict[str, str]:
 def network_prefixes(gateway: Device) -> dict[str, list[str]]:
     """Return name -> prefixes of a gateway's networks."""
     return {row.name: row.prefixes for row in LanNetwork.objects.filter(gateway=gateway)}
+
+
+def denied_sources(gateway: Device) -> Iterator[str]:
+    """Yield the literal sources whose forwarded traffic a gateway's blocks and zone rules deny."""
+    for row in LanSettings.objects.filter(gateway=gateway).select_related("zone_policy"):
+        yield from (host for host in row.blocked_hosts if not is_mac(host))
+        for rule in rules_of(row.zone_policy.rules if row.zone_policy else ()):
+            if rule.action == "deny" and rule.source.kind == "prefix" and rule.destination.kind != "gateway":
+                yield rule.source.value
 
 
 def port_uses(device: Device) -> Iterator[PortUse]:

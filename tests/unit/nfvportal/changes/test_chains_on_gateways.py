@@ -60,7 +60,10 @@ def network_page(admin):
 def test_a_gateways_ports_are_routed_by_default_and_never_bridged(admin, gateway):
     for field, cause in (("lan_interface", "carries the network lan"), ("wan_interface", "is the uplink")):
         ports = SPARE | {field: POINT[field]}
-        assert cause in rejected({"chains.attachment_points": [ports | {"mode": "transparent"}]})
+        answer = admin.post(
+            "/api/v1/chains/attachment-points/", ports | {"mode": "transparent"}, "application/json"
+        )
+        assert (answer.status_code, cause in answer.text) == (400, True)
         assert cause in rejected({"chains.appliances": [ports | {"name": "wall"}]})
     FormPage(admin, "/chains/classifiers/add/").send(site="shop", name=GATEWAY, **POINT)
     assert classifier()["mode"] == AttachmentPoint.objects.get().mode == "routed"
@@ -92,6 +95,41 @@ def test_a_stored_bridge_runs_as_routed_with_an_alarm(attached, version):
     assert (classifier()["mode"], lasting_alarms()) == ("routed", ["chains.runs_routed"])
     apply({"chains.attachment_points": [POINT | {"mode": "routed"}]})
     assert lasting_alarms() == []
+
+
+def test_an_earlier_releases_file_with_a_bridge_loads_as_routed(gateway):
+    file = {"chains.attachment_points": [POINT | {"mode": "transparent", "propagates_link_state": True}]}
+    for change_count in (1, 0):
+        outcome = config_apply(file, actor="ci")
+        assert "shop-gw is routed, not transparent: lan0 carries the network lan" in outcome.warnings[0]
+        assert (len(outcome.changes), AttachmentPoint.objects.get().mode) == (change_count, "routed")
+
+
+def test_an_older_agent_with_a_chain_has_an_alarm_until_its_update(attached):
+    deployed(runnable("edge", ("firewall",), attachment=GATEWAY))
+    for version, alarms in (("0.11.0", ["chains.agent_bypasses"]), ("0.12.0", [])):
+        Device.objects.update(agent_version=version)
+        assert lasting_alarms() == alarms
+
+
+def test_a_plan_and_an_alarm_name_the_denied_hosts_that_a_nat_hides(attached):
+    chain = runnable("edge", ("nat",), attachment=GATEWAY, match={"src": "10.11.1.0/25"})
+    deployed(chain)
+    harmless = [
+        "deny network:lan to any",
+        "deny 10.11.1.200 to any",
+        "deny 0.0.0.0/0 to any",
+        "allow 10.11.1.7 to any",
+    ]
+    for rules, blocked, is_hidden in (
+        (["deny 10.11.1.7 to any"], [], True),
+        (harmless, [], False),
+        ([], ["10.11.1.7"], True),
+    ):
+        settings = {"gateway": GATEWAY, "zone_policy": "shop", "blocked_hosts": blocked}
+        apply({"wan.zone_policies": [{"name": "shop", "rules": rules}], "wan.lan_settings": [settings]})
+        assert ("no longer see 10.11.1.7/32 after nat" in str(overlaps_of(plan_of(chain)))) == is_hidden
+        assert lasting_alarms() == ["chains.sources_hidden"] * is_hidden
 
 
 def test_the_agent_bridges_no_routed_port_and_inspects_a_network_before_its_spec_names_it():
