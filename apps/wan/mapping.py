@@ -33,11 +33,15 @@ def home_of(subnets: Iterable[VirtualSubnet], links: Iterable[WanLink]) -> dict[
     """Return the home map: as set by people, the rest planned."""
     rows, weights = list(subnets), weights_of(links)
     planned: dict[int, str] = {}
-    for version in {version_of(row.prefix) for row in rows}:  # a connection has subflows of one version
+    link = weights[0].name if weights else ""
+    for version in sorted(
+        {version_of(row.prefix) for row in rows}
+    ):  # a connection has subflows of one version
         own = [row for row in rows if version_of(row.prefix) == version]
         planned |= plan_home([row.index for row in own if not row.follows_default], weights)
         first = min(own, key=lambda row: (not row.is_default, row.follows_default))
-        link = first.home.link.name if first.home else planned.get(first.index, "")
+        # If only guest networks have IPv6, they follow the default of IPv4.
+        link = first.home.link.name if first.home else planned.get(first.index, link)
         planned |= {row.index: link for row in own if row.follows_default}
     return {row.index: row.home.link.name if row.home else planned[row.index] for row in rows}
 

@@ -60,7 +60,7 @@ def draw_rules(dice, old, host_address):
 def draw_value(dice, state, site, name):
     old, pick = state[f"{site}.{name}"], dice.choice
     host = pick([site + each for each in "ab" if state[f"{site}.{each}"]])
-    if isinstance(old, bool):
+    if isinstance(FIRST[f"{site}.{name}"], bool):
         return not old
     if old and FIRST[f"{site}.{name}"] is None and dice.random() < 0.3:
         return None
@@ -102,7 +102,7 @@ def draw_value(dice, state, site, name):
         case "block":
             return host[2]
         case "nat":
-            return True
+            return None if old else True
         case "chain" | "guests":
             firewall = pick((f"deny tcp {TCP}", f"reject tcp {TCP}", f"deny udp {UDP}", "outbound"))
             third_party = pick(([], ["suricata"], ["appliance"])) if name == "chain" else []
