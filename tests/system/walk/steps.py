@@ -13,6 +13,7 @@ from tests.system.walk.state import (
     BRANCHES,
     CHAINS,
     FIRST,
+    HOSTS,
     HTTP,
     SITES,
     TCP,
@@ -165,6 +166,10 @@ def draw_jump(dice, count):
     state = dict(FIRST)
     for _ in range(count):
         state |= draw_step(dice, state, {}).get("set", {})
+    hosts = {address(state, host) for host in HOSTS}  # a new forward to a former address would be refused
+    state |= {
+        key: None for key, each in state.items() if "forward" in key and each and each["target"] not in hosts
+    }
     return {"set": {key: value for key, value in state.items() if value != FIRST[key]}, "by": "file"}
 
 

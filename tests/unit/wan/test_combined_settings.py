@@ -45,7 +45,9 @@ def test_ipv6_on_a_guest_network_alone_follows_the_default_of_ipv4():
         "b2.a": FIRST["b2.a"] | {"ipv6": False},
         "b2.b": {"subnet": 4, "zone": "isolated", "ipv6": True},
     }
-    assert list(accepted_pairs(values)["b2"].home.values()) == ["b2-wan1"] * 3
+    pair = accepted_pairs(values)["b2"]
+    links = {each.prefix: pair.home[each.index] for each in pair.virtual_subnets}
+    assert links["fd00:12:4::/64"] == links["10.12.1.0/24"] == "b2-wan1"
 
 
 @pytest.mark.parametrize("seed", range(repetitions(1, long=40)))
