@@ -111,7 +111,7 @@ class AgentSettings:
             "--token-file",
             str(home / "token"),
         ]
-        argv += ["--portal", self.portal, "--state-dir", str(home), "--roles", ",".join(node.roles)]
+        argv += ["--portal", self.portal, "--state-dir", str(home)]
         return [*argv, "--journal"] if self.has_journal else argv
 
 
