@@ -12,6 +12,7 @@ urlpatterns = [
     path("lan-hosts/", lan_hosts.host_list, name="wan-lan-hosts"),
     path("lan-hosts/<int:pk>/", lan_hosts.host, name="wan-lan-host"),
     path("lan-hosts/<int:pk>/block/", lan_hosts.host_block, name="wan-lan-host-block"),
+    path("lan-hosts/<int:pk>/unblock/", lan_hosts.host_unblock, name="wan-lan-host-unblock"),
     path("tool-runs/<int:pk>/bandwidth/", tools.bandwidth, name="wan-tool-bandwidth"),
     path("gateways/<str:name>/tools/", tools.tools, name="wan-tools"),
     path("gateways/<str:name>/", pairs.gateways, name="wan-gateways"),

@@ -4,7 +4,7 @@ from django.http import QueryDict
 
 from apps.wan.models.history import LanHost
 from apps.wan.selectors.lan import LanStatus
-from apps.wan.selectors.lan_hosts import blocking_entries
+from apps.wan.selectors.lan_hosts import blocking_entries, current_addresses
 from nfvportal.changes.forms import ChangeForm
 from nfvportal.config.section import Edit
 from nfvportal.inventory.models import Link
@@ -16,20 +16,33 @@ class BlockHostForm(ChangeForm):
     always_previews, confirm, manual = True, "Block", "wan/lan.md#hosts"
     intro = (
         "The host can then open no connections through the gateway. Its traffic within its own network is not "
-        "affected. To unblock it, edit the blocked hosts on the site's Firewall tab."
+        "affected."
     )
 
     def __init__(self, data: QueryDict | None, host: LanHost) -> None:
         super().__init__(data)
-        self._host, self.heading = host, f"Block {host}"
+        self._host, self.heading = host, f"{self.confirm} {host}"
 
     def edits(self) -> list[Edit]:
         """Change the LAN settings, or add them."""
         status = LanStatus(self._host.gateway)
         before = status.settings.blocked_hosts
-        after = list(dict.fromkeys([*before, *blocking_entries(self._host)]))
+        after = self._changed(before)
         values = {"gateway": status.gateway.name, "blocked_hosts": after, "counts_usage": status.counts_usage}
         return [Edit("wan.lan_settings", status.settings.pk, values, {"blocked_hosts": before})]
+
+    def _changed(self, blocked: list[str]) -> list[str]:
+        return list(dict.fromkeys([*blocked, *blocking_entries(self._host)]))
+
+
+class UnblockHostForm(BlockHostForm):
+    """Removes a host from its site's blocked hosts."""
+
+    confirm, intro = "Unblock", "Zone rules that deny its addresses still apply."
+
+    def _changed(self, blocked: list[str]) -> list[str]:
+        own = self._host.mac, *current_addresses(self._host)
+        return [each for each in blocked if each not in own]
 
 
 class BandwidthForm(ChangeForm):

@@ -55,11 +55,11 @@ def blocking_entries(host: LanHost) -> list[str]:
     """Return what ``blocked_hosts`` needs: its MAC address and, where that is not enough, its IP addresses."""
     machines = Device.objects.filter(Q(pk=host.gateway_id) | Q(standby_for=host.gateway_id))
     needs_addresses = not host.mac or any(each.is_agent_older(MAC_BLOCKS_SINCE) for each in machines)
-    return [*filter(None, [host.mac]), *(_current_addresses(host) if needs_addresses else ())]
+    return [*filter(None, [host.mac]), *(current_addresses(host) if needs_addresses else ())]
 
 
-def _current_addresses(host: LanHost) -> list[str]:
-    """DHCP gives a host's former addresses to others."""
+def current_addresses(host: LanHost) -> list[str]:
+    """Return those that it still has. DHCP gives a host's former addresses to others."""
     leased = [each.prefixes[0] for each in host.gateway.lan_networks.all() if each.has_dhcp]
     current: dict[str, str] = {}
     for each in host.main_addresses:
@@ -73,7 +73,7 @@ def is_blocked(host: LanHost) -> bool:
     rows = LanSettings.objects.filter(gateway=host.gateway_id)
     blocked, lines = rows.values_list("blocked_hosts", "zone_policy__rules").first() or ([], [])
     entries = set(blocking_entries(host))
-    denials = {rule.text for rule in rules_of(f"deny {each} to any" for each in _current_addresses(host))}
+    denials = {rule.text for rule in rules_of(f"deny {each} to any" for each in current_addresses(host))}
     return set() < entries <= set(blocked) or set() < denials <= {rule.text for rule in rules_of(lines or ())}
 
 

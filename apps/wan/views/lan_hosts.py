@@ -9,7 +9,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
 from apps.wan.engine.zones import TRUSTED
-from apps.wan.forms.suggested import BlockHostForm
+from apps.wan.forms.suggested import BlockHostForm, UnblockHostForm
 from apps.wan.models.history import DeniedConnection, LanHost
 from apps.wan.models.lan import LanNetwork
 from apps.wan.selectors.firewall import log_panel, of_host
@@ -74,9 +74,16 @@ def host(request: HttpRequest, pk: int) -> HttpResponse:
 
 @role_required(Role.ADMIN)
 def host_block(request: HttpRequest, pk: int) -> HttpResponse:
-    """Preview and add the zone rules that block a host."""
+    """Preview and add the block of a host."""
     row = get_object_or_404(LanHost, pk=pk)
     return change_page(request, partial(BlockHostForm, host=row), row.get_absolute_url())
+
+
+@role_required(Role.ADMIN)
+def host_unblock(request: HttpRequest, pk: int) -> HttpResponse:
+    """Preview and lift the block of a host."""
+    row = get_object_or_404(LanHost, pk=pk)
+    return change_page(request, partial(UnblockHostForm, host=row), row.get_absolute_url())
 
 
 def _reserve_query(row: LanHost, network: LanNetwork | None) -> str:

@@ -365,6 +365,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/report/": READ,
     "/sites/{pk}/timeline/": READ,
     **{f"/wan/lan-hosts/{one}": READ for one in ("", "{pk}/")},
+    "/wan/lan-hosts/{pk}/unblock/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/lan-hosts/{pk}/block/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/tool-runs/{pk}/bandwidth/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/gateways/{name}/tools/": {"GET": Rule(VIEWER, 404), "POST": Rule(VIEWER, 404)},

@@ -109,6 +109,10 @@ def test_block_denies_the_mac_address_and_on_an_older_agent_all_ip_addresses(adm
     }
     assert b">blocked<" in admin.get(host.get_absolute_url()).content
 
+    Device.objects.update(agent_version="0.12.0")
+    FormPage(admin, f"{host.get_absolute_url()}unblock/").confirm()
+    assert (lan_of().blocked_hosts, lan_of().rules) == ((), ())
+
 
 @pytest.mark.parametrize("name", ["<script>alert(1)</script>", "=1+1"])
 def test_a_name_stays_text(admin, host, name):
