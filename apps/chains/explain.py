@@ -4,7 +4,7 @@ The classifier reports its rules and active epochs. New instances of those deplo
 packet here, so no state on a server changes.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface
 from typing import Any, Final
@@ -21,7 +21,7 @@ from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets import packet as frames
 from apps.chains.engine.plane.return_path import direction_of, functions_back, opposite_of
 from apps.chains.mapping import planned_chain
-from apps.chains.models import AttachmentPoint, Deployment, ManagedChain, NfType
+from apps.chains.models import AttachmentPoint, Chain, Deployment, ManagedChain, NfType
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.inventory.models import Interface
@@ -79,8 +79,8 @@ def _classify(known: Explanation, facts: Facts, packet: Packet, *, is_to_lan: bo
         return only("The classifier is down and fails closed.", "drop")
     found, functions = Inspection((), packet), dict[tuple[int, str], NetworkFunction]()
     for is_stacked in (True, False) if is_to_lan else (False, True):
-        path = _path_of(_rules(facts, is_stacked=is_stacked, is_to_lan=is_to_lan), found.packet)
-        for each in _run_chain(known, path, found.packet, functions):
+        path, *skipped = _paths_of(_rules(facts, is_stacked=is_stacked, is_to_lan=is_to_lan), found.packet)
+        for each in _run_chain(known, path, found.packet, functions, skipped=skipped):
             is_certain = found.is_certain and each.is_certain
             found = replace(
                 found, steps=[*found.steps, *each.steps], packet=each.packet, is_certain=is_certain
@@ -88,7 +88,7 @@ def _classify(known: Explanation, facts: Facts, packet: Packet, *, is_to_lan: bo
             if each.steps[-1].verdict == "drop":
                 return found
         reply = found.packet.reply()
-        back = _path_of(_rules(facts, is_stacked=is_stacked, is_to_lan=not is_to_lan), reply)
+        back = _paths_of(_rules(facts, is_stacked=is_stacked, is_to_lan=not is_to_lan), reply)[0]
         if path and back and facts.get("tracks_replies") and not is_stacked:
             back = opposite_of(path)
         steps = [
@@ -108,14 +108,14 @@ def _rules(facts: Facts, *, is_stacked: bool, is_to_lan: bool) -> list[Facts]:
     return [row for row in rules if bool(row.get("is_stacked")) == is_stacked]
 
 
-def _path_of(rules: list[Facts], packet: Packet) -> int:
-    """Return the path of the first rule that matches; 0 for none."""
-    frame = frame_of(packet)
+def _paths_of(rules: list[Facts], packet: Packet) -> list[int]:
+    """Return the paths whose rules match, or just 0. The packet takes the first."""
+    frame, paths = frame_of(packet), []
     for row in () if frame.is_for_neighbours else rules:
         match = read_match(Settings(row.get("match", {}), "match", MATCH_FIELDS))
         if match.has(frame.ip_version, frame.flow_key(), frame.has_ports):
-            return whole_of("path", row.get("path"), 1, 2**31 - 1)
-    return 0
+            paths.append(whole_of("path", row.get("path"), 1, 2**31 - 1))
+    return list(dict.fromkeys(paths)) or [0]
 
 
 def _run_chain(
@@ -125,6 +125,7 @@ def _run_chain(
     functions: dict[tuple[int, str], NetworkFunction],
     *,
     is_reply: bool = False,
+    skipped: Sequence[int] = (),
 ) -> Iterator[Inspection]:
     """Yield the chain's step, and then that of each NF. Parallel NFs act as they would in sequence.
 
@@ -145,6 +146,8 @@ def _run_chain(
     message = f"Takes the return path of chain {name}." if is_return else f"Enters chain {name}."
     if ManagedChain.objects.filter(chain=row.chain, skips_site_chain=True).exists():
         message += " It is set to skip the site's chain."
+    for other in Chain.objects.filter(path__in={direction_of(each)[0] for each in skipped} - {number}):
+        message += f" Skips {other.name}, which matches too but has less precedence."
     yield Inspection([Step("inspection", "chain", name, message, url=url)], packet)
     implementations = dict(NfType.objects.values_list("slug", "implementation"))
     for nf in [chain.nfs[at] for at in functions_back(chain)] if is_return else chain.nfs:

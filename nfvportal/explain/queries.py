@@ -152,7 +152,7 @@ def _path(known: Explanation, back: list[Step]) -> tuple[str, str, list[Step]]:
     if trace.verdict == "forwarded":
         back[:0] = _reply_steps(known.reply)
         for found in _inspections_after(known):
-            back[:0] = found.reply_steps
+            back[1:1] = found.reply_steps  # after its arrival
             steps, is_certain = [*steps, *found.steps], is_certain and found.is_certain
     return _result(trace.verdict, trace.interface, steps, is_certain=is_certain)
 

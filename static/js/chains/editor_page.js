@@ -83,7 +83,7 @@ async function askApply(planId, version) {
   const isOld = version !== undefined && version !== model.chain.version;
   const how = model.isLive ? `replaces plan ${model.livePlan.id} as soon as every device is ready` : "goes live as soon as every device is ready";
   setText(find(".confirm-words", dialog), `Plan ${planId} of ${name} ${how}.${isOld ? ` Warning: it is based on version ${version}; the chain is now at version ${model.chain.version}.` : ""}`);
-  find(".confirm-overlaps", dialog).replaceChildren(...overlaps.map((words) => `${words}.`).concat(cautions).map((words) => make("li", null, words)));
+  find(".confirm-overlaps", dialog).replaceChildren(...overlaps.map((words) => `${words}.`).concat(cautions).map((words) => make("p", { class: "notice", "data-level": "warning" }, words)));
   dialog.returnValue = "";
   dialog.onclose = () => dialog.returnValue === "yes" && runApply(planId);
   dialog.showModal();
@@ -96,7 +96,7 @@ async function showEnded(holder, planId) {
   holder.replaceChildren(summary, list);
   const { connections = [], unknown } = await endedConnections(planId).catch(() => ({ unknown: "The request failed." }));
   const total = connections.reduce((sum, row) => sum + row.count, 0);
-  setText(summary, `Open connections that its firewall rules would end: ${total || (unknown ? "unknown" : "none")}. ${unknown}`);
+  setText(summary, `Open connections that a firewall in it would end: ${total || (unknown ? "unknown" : "none")}. ${unknown}`);
   list.append(...connections.slice(0, 10).map((row) => make("li", null, `${row.client} to ${row.server}, ${row.service} (${row.count})`)));
 }
 

@@ -8,10 +8,18 @@ from tests.support.form_pages import FormPage
 from tests.support.lan_clients import resolve
 from tests.system.walk.document import document
 from tests.system.walk.machines import socket_at
+from tests.system.walk.model import Flow
 from tests.system.walk.state import HTTP, TCP, WEB
 from tests.system.walk.steps import REFUSED
 
 CHAIN = {"b1.chain": ["outbound"], "b1.attachment": {"covers_all_networks": True, "on_failure": "closed"}}
+GUESTS = {"b1.b": {"subnet": 3, "zone": "trusted", "ipv6": False}, "b1.guests": ["monitor"]}
+
+
+def assert_explanation_of_a_guest(walk):
+    answer = walk.portal.explain("b1", Flow("b1b", "10.11.3.10", "10.11.1.10", "tcp", HTTP))
+    assert answer["steps"][1]["message"].startswith("Enters chain b1-guests. Skips b1-chain")
+    assert [step["stage"] for step in answer["reply_steps"][:2]] == ["arrival", "inspection"]
 
 
 def test_a_host_cannot_become_the_ipv6_router(walk):
@@ -24,7 +32,8 @@ def test_a_host_cannot_become_the_ipv6_router(walk):
 
 
 def test_conflicts_are_refused_and_previews_name_the_connections_that_would_end(walk):
-    assert not walk.take({"set": CHAIN, "by": "file"})
+    assert not walk.take({"set": CHAIN | GUESTS, "by": "file"})
+    assert_explanation_of_a_guest(walk)
     for name in REFUSED:
         assert not walk.try_refused(name, "b1")
 
@@ -37,7 +46,7 @@ def test_conflicts_are_refused_and_previews_name_the_connections_that_would_end(
     assert f"10.11.1.10 {WEB} tcp:{HTTP}" in preview
     assert "10.20.1.10" not in preview
 
-    (chain,) = document(walk.state | {"b1.chain": [f"deny tcp {TCP}"]})["chains.chains"]
+    chain, _ = document(walk.state | {"b1.chain": [f"deny tcp {TCP}"]})["chains.chains"]
     del chain["deployed"]
     operator.send("PUT", "chains/chains/b1-chain", chain)
     ended = operator.get(f"chains/plans/{operator.plan('b1-chain')['id']}/ended-connections")
