@@ -29,10 +29,29 @@ FEATURES = {
 }
 
 
+def maskers(row):
+    """Return feature -> the others that drop the traffic by which it would show a fault."""
+    own = {name: values[at] for (name, values), at in zip(FEATURES.items(), row, strict=True)}
+    blocked = {"block"} if own["block"] else set()
+    is_confined = own["zone"] == "isolated" or (own["zone"], own["internet"]) == ("internet_only", "off")
+    return {
+        "zone": blocked,
+        "guests": blocked | {"zone"} if is_confined else blocked,
+        "reservation": {"chain"} if "appliance" in own["chain"] else set(),
+    }
+
+
 def pairs_of(row):
-    """A row has the position of each feature's value. A feature that is off meets nothing."""
-    used = [(name, at) for name, at in zip(FEATURES, row, strict=True) if FEATURES[name][at]]
-    return set(itertools.combinations(used, 2))
+    """A row has the position of each feature's value. A feature that is off, or masked by a third, meets nothing."""
+    used, masked = (
+        [(name, at) for name, at in zip(FEATURES, row, strict=True) if FEATURES[name][at]],
+        maskers(row),
+    )
+    return {
+        (one, other)
+        for one, other in itertools.combinations(used, 2)
+        if {one[0], other[0]}.issuperset((*masked.get(one[0], ()), *masked.get(other[0], ())))
+    }
 
 
 def all_pairs():
@@ -41,11 +60,21 @@ def all_pairs():
 
 
 def rows():
-    """Yield a covering array: each time the best of some random rows, with as few features as possible."""
+    """Yield a covering array. Each row adds as many pairs as it can, with as few features as possible."""
     dice, missing = random.Random(1), all_pairs()
+
+    def merit(row):
+        return len((pairs := pairs_of(row)) & missing), -sum(map(bool, row)), len(pairs)
+
+    def improved(row):
+        for at, own in [*enumerate(FEATURES.values())] * 2:
+            row = max(([*row[:at], value, *row[at + 1 :]] for value in range(len(own))), key=merit)
+        return row
+
     while missing:
-        tried = ([dice.randrange(len(own)) for own in FEATURES.values()] for _ in range(2000))
-        best = max(tried, key=lambda row: (len(pairs_of(row) & missing), -len(pairs_of(row))))
+        best = max(
+            (improved([dice.randrange(len(own)) for own in FEATURES.values()]) for _ in range(15)), key=merit
+        )
         missing -= pairs_of(best)
         yield best
 
