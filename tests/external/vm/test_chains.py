@@ -1,6 +1,7 @@
 """A chain on the gateway."""
 
 from tests.external.vm.branch import OTHER_PORT, Branch, seen_as
+from tests.external.vm.machine import Machine
 from tests.external.vm.network import HOST, HQ_HOST
 from tests.external.vm.site_chain import site_chain
 from tests.external.vm.traffic import download
@@ -32,3 +33,7 @@ def test_a_chain_filters_inbound_traffic_beside_qos(branch: Branch):
         with site_chain(branch):
             wait_for_value(lambda: seen_as(client, HOST), HQ_HOST, "the open port answers")
             assert seen_as(client, HOST, OTHER_PORT) == ""
+
+
+def test_the_kernel_diverts_shaped_downloads(machine: Machine):
+    machine.pytest("tests/device/chains/agent/attachment/test_shaped_diversion.py")
