@@ -27,12 +27,11 @@ def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
 
 def test_a_chain_filters_inbound_traffic_beside_qos(branch: Branch):
     client = branch.network.hqhost
-    with branch.changed(traffic_classes=["voice", "bulk"], internet_access="local"):
-        wait_for_value(lambda: seen_as(client, HOST, OTHER_PORT), HQ_HOST, "it answers without the chain")
+    wait_for_value(lambda: seen_as(client, HOST, OTHER_PORT), HQ_HOST, "it answers without the chain")
+    with site_chain(branch), branch.changed(traffic_classes=["voice", "bulk"], internet_access="local"):
         assert branch.gateway.run("ip -br link show type ifb").strip(), "downloads pass an IFB device"
-        with site_chain(branch):
-            wait_for_value(lambda: seen_as(client, HOST), HQ_HOST, "the open port answers")
-            assert seen_as(client, HOST, OTHER_PORT) == ""
+        wait_for_value(lambda: seen_as(client, HOST), HQ_HOST, "the open port answers")
+        assert seen_as(client, HOST, OTHER_PORT) == ""
 
 
 def test_the_kernel_diverts_shaped_downloads(machine: Machine):
