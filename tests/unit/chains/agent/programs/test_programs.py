@@ -135,7 +135,7 @@ def test_traffic_passes_a_passive_program_that_cannot_start(folder: Path) -> Non
 def test_softflowd_reaches_its_collector(folder: Path, address: str) -> None:
     shutil.copyfile(FLOW_EXPORT, folder / FLOW_EXPORT.name)
     ip("link set lo up")
-    ip(f"address add {address} dev lo")
+    ip(f"address add {address} dev lo" + " nodad" * (":" in address))
     with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as collector:
         collector.bind((address, 4739))
         target = f"[{address}]:4739" if ":" in address else f"{address}:4739"
