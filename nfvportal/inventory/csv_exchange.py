@@ -142,7 +142,7 @@ class _Importer:
             if all(before[name] == cell_text(value) for name, value in body.items()):
                 return "unchanged"
             # What the file does not say stays as it is now, not as it was when the import began.
-            entity.refresh_from_db(from_queryset=type(entity)._default_manager.select_for_update())
+            entity.refresh_from_db(from_queryset=type(entity)._default_manager.select_for_update(no_key=True))
         self._serializer.instance, self._serializer.partial = entity, entity is not None
         fields = validated(self._serializer, body)
         saved = self._save(entity=entity or self._serializer.Meta.model(), fields=fields, actor=self._actor)

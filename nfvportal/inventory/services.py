@@ -85,7 +85,8 @@ def entity_save(*, entity: Entity, actor: Actor) -> Entity:
     with validation_reported(entity):
         stored = None
         if entity.pk is not None:
-            stored = type(entity)._default_manager.select_for_update().get(pk=entity.pk)
+            # A stronger lock would block the workers that store its reports, and can deadlock with them.
+            stored = type(entity)._default_manager.select_for_update(no_key=True).get(pk=entity.pk)
         before = editable_fields(stored) if stored else None
         fields_clean(entity)
         if stored:
