@@ -34,9 +34,8 @@ def home_of(subnets: Iterable[VirtualSubnet], links: Iterable[WanLink]) -> dict[
     rows, weights = list(subnets), weights_of(links)
     planned: dict[int, str] = {}
     link = weights[0].name if weights else ""
-    for version in sorted(
-        {version_of(row.prefix) for row in rows}
-    ):  # a connection has subflows of one version
+    # A connection has subflows of one version.
+    for version in sorted({version_of(row.prefix) for row in rows}):
         own = [row for row in rows if version_of(row.prefix) == version]
         planned |= plan_home([row.index for row in own if not row.follows_default], weights)
         first = min(own, key=lambda row: (not row.is_default, row.follows_default))
