@@ -33,6 +33,7 @@ from apps.chains.services.attachments import attachment_delete, attachment_needs
 from apps.chains.services.chains import chain_create, chain_delete, chain_update
 from apps.chains.services.deployment_requests import (
     are_devices_connected,
+    awaits_types,
     chains_with_state,
     deployment_request,
     deployment_state,
@@ -411,6 +412,8 @@ class Chains(Section):
             self.warnings.append(
                 f"{chain.name} is deployed once the classifier and the servers have connected"
             )
+        elif chain.requested and awaits_types(chain):
+            self.warnings.append(f"{chain.name} is deployed once its server has started")
 
     def page_of(self, row: Chain) -> str:
         """Return its editor."""

@@ -13,9 +13,9 @@ from django.db.models import Exists, OuterRef, QuerySet, Subquery
 from apps.chains.formats.definition import Definition
 from apps.chains.mapping import definition_of
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentRequest
-from apps.chains.selectors.attachments import classifier_for, server_statuses
+from apps.chains.selectors.attachments import classifier_for, server_statuses, servers_reached
 from apps.chains.selectors.devices import devices_with_role
-from apps.chains.selectors.nf_reports import params_check
+from apps.chains.selectors.nf_reports import params_check, servers_lacking
 from apps.chains.selectors.rule_sets import empty_rule_sets
 from apps.chains.services.analysis import types_of
 from apps.chains.services.apply_job import plan_apply
@@ -35,6 +35,7 @@ from nfvportal.lib.errors import InvalidInputError
 DEPLOY: Final = "chains.deploy"
 REMOVE: Final = "chains.remove"
 REASON: Final = "configuration"
+TYPE_REPORTS_SINCE: Final = (0, 7)
 
 
 def chains_with_state() -> QuerySet[Chain]:
@@ -139,7 +140,7 @@ def _start(request: DeploymentRequest) -> Job | None:
     if is_live if request.is_deployed else not deployments.exists():
         request.delete()
         return None
-    if request.is_deployed and not are_devices_connected(chain):
+    if request.is_deployed and (not are_devices_connected(chain) or awaits_types(chain)):
         return None
     if request.is_deployed and empty_rule_sets(nf["params"] for nf in chain.definition["nfs"]):
         return None
@@ -162,6 +163,22 @@ def are_devices_connected(chain: Chain) -> bool:
     servers = set(server_statuses(classifier).values())
     classifier = active_machine(classifier, CLASSIFIER_ROLE)
     return DeviceStatus.ONLINE in {classifier.status} & servers and DeviceStatus.UNKNOWN not in servers
+
+
+def awaits_types(chain: Chain) -> bool:
+    """Whether no server is known to run one of a chain's NFs, and a new server has yet to list its NF types."""
+    definition = definition_of(chain)
+    try:
+        servers = servers_reached(classifier_for(definition))
+    except InvalidInputError:
+        return False
+    new = servers.filter(status=DeviceStatus.ONLINE, chain_report__types__isnull=True).exclude(
+        agent_version=""
+    )
+    if all(each.is_agent_older(TYPE_REPORTS_SINCE) for each in new):
+        return False
+    names, lacking = {each.name for each in servers}, servers_lacking()
+    return any(names.issubset(lacking.get(nf["type"], ())) for nf in definition["nfs"])
 
 
 def runnable_check(chain: Chain) -> None:

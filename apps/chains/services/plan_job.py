@@ -1,16 +1,19 @@
 """The jobs ``chains.plan`` and ``chains.verify``."""
 
+import time
 import uuid
 from typing import Any, Final
 
 from apps.chains.formats.planning import plan_verify, random_packets
 from apps.chains.mapping import planned_chain, planned_root
 from apps.chains.models import Chain, ChainPlacement, NfType, Plan
+from apps.chains.services.deployment_requests import awaits_types
 from apps.chains.services.plans import plan_make
 from nfvportal.jobs.runner import JobHandle
 from nfvportal.lib.errors import InvalidInputError
 
 VERIFY_PACKETS: Final = 2000
+TYPES_WITHIN_S: Final = 60
 
 
 def run(job: JobHandle) -> dict[str, Any]:
@@ -21,6 +24,11 @@ def run(job: JobHandle) -> dict[str, Any]:
     chain = Chain.objects.filter(name=str(job.params["chain"])).first()
     if chain is None:
         raise InvalidInputError("chain", "no longer exists")
+    deadline_s = time.monotonic() + TYPES_WITHIN_S
+    while awaits_types(chain) and time.monotonic() < deadline_s:
+        job.progress(0.05, "waiting for a new server to list its NF types")
+        job.checkpoint()
+        time.sleep(1)
     job.progress(0.1, "planning")
     number, placed = job.params.get("placement"), None
     if number is not None:

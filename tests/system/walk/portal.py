@@ -61,7 +61,8 @@ class Portal:
         if section == "chains.chains":
             own = f"{path}{(old or new)['name']}/"
             if not new:
-                self.api("POST", own + "remove/", {})
+                if self.api("GET", own)["deployment"]:
+                    self.api("POST", own + "remove/", {})
                 return self.api("DELETE", own)
             self.api(
                 *(("PUT", own) if old else ("POST", path)),

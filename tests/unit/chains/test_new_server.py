@@ -1,0 +1,39 @@
+"""A server lists its NF types some seconds after it gets its role. A plan before that would be infeasible."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from apps.chains.services import plan_job
+from apps.chains.services.deployment_requests import deployment_request, requests_advance
+from nfvportal.inventory.models import Device
+from nfvportal.jobs.models import Job
+from tests.support.chains import box_make, chain_make, servers_report
+
+pytestmark = pytest.mark.usefixtures("fabric")
+
+
+def chain_on_new_server(nf_type, agent_version="0.12.0"):
+    box_make("box")
+    Device.objects.update(agent_version=agent_version)
+    return chain_make("web", (nf_type,), attachment="box", rate_pps=100)
+
+
+@pytest.mark.parametrize(
+    ("nf_type", "agent_version", "waits"),
+    [("suricata_ips", "0.12.0", True), ("monitor", "0.12.0", False), ("suricata_ips", "0.1.0", False)],
+)
+def test_a_requested_deployment_waits_if_the_list_can_help(nf_type, agent_version, waits):
+    deployment_request(chain=chain_on_new_server(nf_type, agent_version), is_deployed=True, actor=None)
+    requests_advance()
+    assert Job.objects.exists() != waits
+    servers_report("monitor")
+    requests_advance()
+    assert Job.objects.get().kind == "chains.deploy"
+
+
+def test_a_plan_waits_for_the_list():
+    chain_on_new_server("suricata_ips")
+    job = SimpleNamespace(id="0" * 32, user=None, params={"chain": "web"}, progress=lambda *_: None)
+    job.checkpoint = lambda: servers_report("suricata_ips")
+    assert plan_job.run(job)["is_feasible"]
