@@ -77,6 +77,12 @@ def is_blocked(host: LanHost) -> bool:
     return set() < entries <= set(blocked) or set() < denials <= {rule.text for rule in rules_of(lines or ())}
 
 
+def is_listed_as_blocked(host: LanHost) -> bool:
+    """Whether its site's blocked hosts have an entry that *Unblock* would remove."""
+    own = [host.mac, *current_addresses(host)]
+    return LanSettings.objects.filter(gateway=host.gateway_id, blocked_hosts__has_any_keys=own).exists()
+
+
 def last_seen(host: LanHost) -> datetime:
     """Return when a host was last seen. Its row is updated hourly, and the site's usage every few minutes."""
     report = getattr(host.gateway, "lan_report", None)

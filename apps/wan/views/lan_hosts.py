@@ -13,7 +13,14 @@ from apps.wan.forms.suggested import BlockHostForm, UnblockHostForm
 from apps.wan.models.history import DeniedConnection, LanHost
 from apps.wan.models.lan import LanNetwork
 from apps.wan.selectors.firewall import log_panel, of_host
-from apps.wan.selectors.lan_hosts import host_usage, hosts_of, is_blocked, last_seen, network_of
+from apps.wan.selectors.lan_hosts import (
+    host_usage,
+    hosts_of,
+    is_blocked,
+    is_listed_as_blocked,
+    last_seen,
+    network_of,
+)
 from apps.wan.selectors.pair_lines import size_text
 from apps.wan.services.leases import site_lease
 from nfvportal.accounts.access import Role, role_required
@@ -61,6 +68,7 @@ def host(request: HttpRequest, pk: int) -> HttpResponse:
         "network": network,
         "last_seen": last_seen(row),
         "is_blocked": is_blocked(row),
+        "can_unblock": is_listed_as_blocked(row),
         "reservation": gateway.dhcp_reservations.filter(mac=row.mac).first(),
         "reserve_query": _reserve_query(row, network),
         "failed_apps": failed_apps,

@@ -11,7 +11,7 @@ from apps.wan.agent.telemetry.firewall import BURST_COUNT, PER_SOURCE_COUNT, Fir
 from apps.wan.engine.zones import rule_key
 from apps.wan.models import TunnelEnd, WanLink
 from apps.wan.models.history import DeniedConnection, LanHost
-from apps.wan.models.lan import ZonePolicy
+from apps.wan.models.lan import LanSettings, ZonePolicy
 from apps.wan.tasks import prune_hosts
 from nfvportal.accounts.models import SiteLimit
 from nfvportal.events.models import Event
@@ -110,8 +110,14 @@ def test_block_denies_the_mac_address_and_on_an_older_agent_all_ip_addresses(adm
     assert b">blocked<" in admin.get(host.get_absolute_url()).content
 
     Device.objects.update(agent_version="0.12.0")
+    assert b">Unblock<" in admin.get(host.get_absolute_url()).content
     FormPage(admin, f"{host.get_absolute_url()}unblock/").confirm()
     assert (lan_of().blocked_hosts, lan_of().rules) == ((), ())
+
+    denials = [f"deny {each} to any" for each in ("10.11.1.107", "10.11.9.107", "fd00::107")]
+    LanSettings.objects.update(zone_policy=ZonePolicy.objects.create(name="old", rules=denials))
+    page = admin.get(host.get_absolute_url()).content
+    assert (b">blocked<" in page, b">Unblock<" in page) == (True, False)
 
 
 @pytest.mark.parametrize("name", ["<script>alert(1)</script>", "=1+1"])
