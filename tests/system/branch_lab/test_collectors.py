@@ -45,11 +45,12 @@ def test_collector_is_told_whom_to_hear_and_says_why_it_does_not(
     page.get_by_role("button", name="Save").click()
     expect(page.locator(".field-error")).to_contain_text("'198.51.100.1/24' is neither")
     page.get_by_label("Exporters").fill("192.0.2.1, 198.51.100.0/24")
+    page.get_by_label("Port for sFlow").fill("3784")  # the gateway's probes use it
     press_until_focused(page, page.get_by_label("Port for IPFIX"))
     page.keyboard.press("Enter")
     expect(row).to_contain_text("192.0.2.1, 198.51.100.0/24")
-    # This agent was started with other roles; who starts it without a list of roles offers all.
-    expect(row.locator(".why")).to_contain_text("only these roles: wan.gateway")
+    # The lab's agent accepts a role that it was not started with, and tries it.
+    expect(row.locator(".why")).to_contain_text("Address already in use")
     expect(row.locator(".state")).to_have_text("failed")
     assert_fits_and_reads(page, "/mptcp/ with a collector")
     assert_devices_are_read_on_a_phone(page)

@@ -61,9 +61,9 @@ async def token(tmp_path: Path) -> str:
 
 
 @contextlib.asynccontextmanager
-async def running_agent(server: WebServer, directory: Path) -> AsyncIterator[Agent]:
+async def running_agent(server: WebServer, directory: Path, roles=("test.echo",)) -> AsyncIterator[Agent]:
     options = AgentOptions(
-        "gw-a", directory / "token", Portal(server.agent_portal), directory / "agent", ("test.echo",)
+        "gw-a", directory / "token", Portal(server.agent_portal), directory / "agent", roles
     )
     agent = Agent(options, Random(1))
     running = asyncio.create_task(agent.run())

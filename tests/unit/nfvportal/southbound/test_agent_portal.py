@@ -435,6 +435,12 @@ async def test_nothing_overtakes_the_welcome_when_valkey_is_slow(
         assert kind == "desired"
 
 
+async def test_an_agent_refuses_a_role_that_is_not_in_its_list(server, token, tmp_path):
+    await in_database(_want, {"events": 0})
+    async with running_agent(server, tmp_path, roles=("wan.host",)):
+        assert "only these roles: wan.host" in (await _applied(1)).applied_error
+
+
 async def test_role_given_while_the_agent_is_connected_is_applied(
     server: WebServer, token: str, tmp_path: Path
 ) -> None:
