@@ -33,7 +33,7 @@ _PORT: Final = re.compile(r"([^=]*?)((?:\.[0-9]+)?(?:=.*)?)", re.DOTALL)
 class ReplaceForm(ChangeForm):
     """Maps the ports that a device's settings name to those of another machine."""
 
-    manual = "devices.md#replace-a-device"
+    manual = "devices/removal.md#replace-a-device"
     submit = "Replace"
 
     def __init__(self, data: QueryDict | None, device: Device, user: Any) -> None:

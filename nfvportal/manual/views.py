@@ -18,7 +18,7 @@ FILE_TYPES = {
 MOVED = {
     "chains/managed.md": "chains/deployment.md",
     "chains/python-nf-reference.md": "reference/python-nf.md",
-    "chains/replies.md": "chains/concepts.md",
+    "chains/replies.md": "chains/functions.md",
     "chains/rollout.md": "chains/deployment.md",
     "chains/servers.md": "chains/deployment.md",
     "cluster/repairs.md": "cluster/diagnosis.md",

@@ -117,6 +117,18 @@ def test_a_page_of_an_earlier_release_leads_to_its_successor(path: str, anchor: 
     assert f'id="{anchor}"' in response.content.decode()
 
 
+def test_every_section_of_release_0_11_keeps_its_address():
+    argv = ["git", "grep", "--no-line-number", "-E", "^##+ ", "2019441", "--", "docs/*.md"]
+    found = subprocess.run(argv, cwd=CHECKOUT, text=True, capture_output=True, check=True).stdout
+    sections = re.findall(r":docs/(\S+):#+ (.*)", found)
+    assert len(sections) > 400
+    assert [
+        (path, heading)
+        for path, heading in sections
+        if f'id="{anchor_of(heading)}"' not in manual_page(MOVED.get(path, path)).html
+    ] == []
+
+
 def test_rendering_and_search(tmp_path, monkeypatch):
     monkeypatch.setattr(pages, "DOCS_DIR", tmp_path)
     (tmp_path / "a.md").write_text(

@@ -37,7 +37,7 @@ def _flows_max(default: int) -> Parameter:
 
 
 _CONNECTIONS_MAX: Final = _flows_max(65536)._replace(
-    description="Size of the [connection table](../chains/concepts.md#connection-table)."
+    description="Size of the [connection table](../chains/functions.md#connection-table)."
 )
 _SIGNATURES: Final = (
     Parameter("signatures", "list of up to 1024", "empty", "Literal byte patterns to find in payloads."),
@@ -60,7 +60,7 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
             "rules[].action",
             _ACTION,
             "`allow`",
-            "`deny` drops the packet. `reject` also [replies](../chains/concepts.md#reply-to-senders) "
+            "`deny` drops the packet. `reject` also [replies](../chains/functions.md#reply-to-senders) "
             "with a TCP reset or an ICMP error.",
         ),
         *_MATCH,
@@ -73,7 +73,7 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
             "collector",
             "`192.0.2.9:4739` or `[2001:db8::9]:4739`",
             "none",
-            "Where to [export flows](../chains/concepts.md#flow-export), as IPFIX over UDP.",
+            "Where to [export flows](../chains/functions.md#flow-export), as IPFIX over UDP.",
         ),
         _flows_max(65536),
         _BOTH_DIRECTIONS,
@@ -92,7 +92,7 @@ PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
             "checks_backends",
             _FLAG,
             "`false`",
-            "Leave out [backends that do not answer](../chains/concepts.md#backend-checks).",
+            "Leave out [backends that do not answer](../chains/functions.md#backend-checks).",
         ),
         _CONNECTIONS_MAX,
     ),
