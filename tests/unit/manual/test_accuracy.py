@@ -68,6 +68,11 @@ def test_every_field_has_a_row(page: str, heading: str, fields: Iterable[str]) -
     assert set(fields) - set(re.findall(r"\w+", first_cells)) == set()
 
 
+def test_no_table_cell_is_a_paragraph():
+    rows = (line for page in PAGES for line in page.read_text().splitlines() if line.startswith("|"))
+    assert [cell for row in rows for cell in row.split("|") if len(cell.split()) > 50] == []
+
+
 def test_only_the_table_of_releases_names_their_commits() -> None:
     commits = re.findall(r"\| ([0-9a-f]{7}) \|", (DOCS_DIR / "upgrade.md").read_text())
     text = "".join(page.read_text() for page in (*PAGES, DOCS_DIR.parent / "CHANGELOG.md"))
