@@ -48,7 +48,8 @@ def _dispatcher(function: Callable[..., Any], **options: Any) -> Any:
 
 def standalone_dispatcher(function: Callable[..., Any]) -> Any:
     """Return numba's dispatcher for a kernel that is only called as machine code."""
-    return _dispatcher(function, no_cpython_wrapper=True)
+    # Unless it is set, a kernel inherits this option from an inlined function that happens to need it first.
+    return _dispatcher(function, forceinline=False, no_cpython_wrapper=True)
 
 
 def compile_standalone(dispatcher: Any, parameters: Sequence[Any]) -> bytes:

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.plane.jit import builds, cache, directory, progress
+from nfvportal.plane.jit import builds, cache, compiler, directory, progress
+from nfvportal.plane.jit.kernels import Kernel, inlined
 from nfvportal.plane.sources import source_digest
 from tests import CHECKOUT
 from tests.support.waiting import wait_until
@@ -202,3 +203,14 @@ def test_the_key_of_a_plugin_covers_the_files_of_its_own_package(tmp_path):
         )
         digests.append(source_digest(str(package / "kernels.py")))
     assert digests[0] == digests[1] != digests[2]
+
+
+@pytest.mark.slow
+def test_a_kernel_is_not_inlined_because_an_inlined_function_needs_it_first():
+    """That is the order after an update that has changed only the caller."""
+    callee = Kernel(lambda value: value + 1)
+    callee.is_standalone = True
+    between = inlined(lambda value: callee(value))
+    compiler.compile_standalone(compiler.standalone_dispatcher(lambda value: between(value)), [int])
+    (result,) = callee.dispatcher.overloads.values()
+    assert "alwaysinline" not in result.library.get_llvm_str()
