@@ -207,10 +207,3 @@ class Portal:
         }
         packet |= {"destination_port": flow.port} if flow.port else {}
         return self.api("POST", "interfaces/queries/inventory.explain_packet/", packet)["devices"][0]
-
-    def alarms(self):
-        return [
-            f"{row['title']}: {row['message']}"
-            for row in self.rows("alarms/", "state=open")
-            if row["is_active"]
-        ]

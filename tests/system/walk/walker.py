@@ -48,6 +48,7 @@ from tests.system.walk.steps import REFUSED, SPARES
 GUARDED = "b1"  # its agent runs as under systemd
 # How long traffic may differ from the model after "applied": the other gateway and the providers' probes follow.
 SETTLE_S = 30
+REPAIR_ALARM_S = 1200
 
 
 def mismatch(outcome, error, server, seen_as):
@@ -67,9 +68,12 @@ class Walk:
         self.state, self.outcomes, self.counts = dict(FIRST), {}, Counter()
         self.undo = {}  # setting -> its former value, and the portal's changes that replaced it
         self.wrong, self.left = {}, set()  # already reported, and not waited for again
+        self.disturbed = []  # which gateway had to repair its kernel's state, and when
         self.sampler, self.read, self.first = random.Random(0), Counter(), None
 
     def fault(self, kind, site):
+        if kind in ("flush", "flap"):
+            self.disturbed.append((site, time.monotonic()))
         if kind == "flush":
             tables = set(sh(site, "nft list tables; nft flush ruleset").splitlines())
             until(20, lambda: tables - set(sh(site, "nft list tables").splitlines()))
@@ -278,6 +282,15 @@ class Walk:
             SETTLE_S, lambda: [host for host in hosts if lease_of(host) != address(self.state, host)]
         )
 
+    def unexpected_alarms(self):
+        """docs/wan/troubleshoot.md: repairs that recur open an alarm."""
+        recent = Counter(site for site, at_s in self.disturbed if time.monotonic() - at_s < REPAIR_ALARM_S)
+        return [
+            f"{row['title']}: {row['message']}"
+            for row in self.portal.rows("alarms/", "state=open")
+            if row["is_active"] and not (row["kind"] == "wan.repeated_repair" and recent[row["subject"]] > 1)
+        ]
+
     def new_tracebacks(self):
         found, portal = [], self.bed.portal
         for path in (*portal.folder.glob("*.out"), *portal.paths.logs.glob("*.log")):
@@ -370,7 +383,7 @@ class Walk:
         found["dhcp"] = self.check_dhcp()
         found["history"] = self.check_history() if "home" in step else []
         found["quiet"] = self.new_tracebacks() + (
-            until(self.limit_s, self.portal.alarms, 2) if "home" in step else []
+            until(self.limit_s, self.unexpected_alarms, 2) if "home" in step else []
         )
         self.open_connections()
         found = {check: lines[:12] for check, lines in found.items() if lines}
