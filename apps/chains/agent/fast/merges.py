@@ -16,7 +16,7 @@ from apps.chains.agent.shared.runs import PathRun
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.packets.protocols import TCP, UDP
-from apps.chains.engine.plane.merging import Conflict, Fate, merge_packets
+from apps.chains.engine.plane.merging import RESTART_AFTER_US, Conflict, Fate, merge_packets
 from apps.chains.engine.plane.operators import NEXT_MAX, Operator, OperatorKind
 from apps.chains.engine.plane.shim import BRANCH_AT, DROPPED_BY_UNKNOWN, FLAGS_AT, HEADER_BYTES
 from nfvportal.plane.bursts import FRAMES_MAX
@@ -58,6 +58,7 @@ class _Branch(Record):
     first = word()  # running numbers of its entries
     next = word()
     newest_id = word()
+    accepted_ns = word()
 
 
 class _Entry(Record):
@@ -108,11 +109,22 @@ def head_id(merge: int, branch: int) -> int:
 
 
 @inlined
+def _follow_restart(outbox: int, merge: int, queue: int, packet_id: int) -> None:
+    """Let a branch go back to a lower id if it is empty and quiet: the higher ones were another classifier's."""
+    quiet_ns = load64(outbox + Out.now_ns) - load64(queue + _Branch.accepted_ns)
+    if quiet_ns >= 1000 * RESTART_AFTER_US and load64(queue + _Branch.first) == load64(queue + _Branch.next):
+        store64(queue + _Branch.newest_id, 0)
+        store64(merge + MergeRecord.last_id, min(load64(merge + MergeRecord.last_id), packet_id - 1))
+
+
+@inlined
 def join(outbox: int, merge: int, shim: int, size: int, flags: int) -> None:
     """Take a frame of a branch."""
     branch, packet_id = load8(shim + BRANCH_AT), id_of(shim)
     queue = merge + MergeRecord.branches + branch * _Branch.BYTES
     add64(merge + MergeRecord.entered, 1)
+    if branch < load64(merge + MergeRecord.branch_count) and packet_id < load64(queue + _Branch.newest_id):
+        _follow_restart(outbox, merge, queue, packet_id)
     if branch >= load64(merge + MergeRecord.branch_count) or packet_id <= max(
         load64(merge + MergeRecord.last_id), load64(queue + _Branch.newest_id)
     ):
@@ -128,6 +140,7 @@ def join(outbox: int, merge: int, shim: int, size: int, flags: int) -> None:
     store64(entry + _Entry.flags, flags)
     store64(entry + _Entry.came_ns, load64(outbox + Out.now_ns))
     memcpy(entry + _Entry.shim, shim, size)
+    store64(queue + _Branch.accepted_ns, load64(outbox + Out.now_ns))
     store64(queue + _Branch.newest_id, packet_id)
     store64(queue + _Branch.next, place + 1)
     decide(outbox, merge)

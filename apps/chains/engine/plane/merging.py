@@ -12,8 +12,8 @@
 
 Waiting for the empty branch even where another one has lost the packet costs nothing (what comes next needs that
 branch as well), and makes every fate independent of who was first. What arrives with an id that was decided, or out
-of order in its branch, is ``late`` and ignored. Ids never come back: who carries them in fewer bits widens them
-first.
+of order in its branch, is ``late`` and ignored. A classifier that restarts, or its standby, begins at 1 again. So an
+empty branch that has accepted nothing for ``RESTART_AFTER_US`` may go back to a lower id.
 
 The nil carries the reply of the NF that it names, so an earlier drop cancels a later reply. So does a nil that names no
 NF: an earlier one may have dropped that packet.
@@ -35,6 +35,7 @@ from apps.chains.engine.packets.replies import Reply
 from apps.chains.engine.plane.operators import MergeRule
 
 TIMEOUT_US: Final = 200_000
+RESTART_AFTER_US: Final = 200_000
 
 
 class Conflict(NamedTuple):
@@ -195,6 +196,7 @@ class Merger:
         self.is_checked = is_checked
         self.counters: Counter[str] = Counter()
         self.last_id = -1
+        self._newest = [(-1, 0)] * rule.branch_count  # the id that a branch has accepted last, and when
         self._queues: tuple[deque[_Entry], ...] = tuple(deque() for _ in range(rule.branch_count))
 
     @property
@@ -216,16 +218,20 @@ class Merger:
         """Take a packet (``None``: a nil) of a branch; return what is decided now, in the order of ids.
 
         Args:
-            now_us: any clock that never goes back; only ``expire`` compares with it.
+            now_us: any clock that never goes back.
             at_us: the classifier's time of the packet, handed through.
             dropped_by, reply: of a nil, the index of the network function that dropped it, and its reply.
 
         Complexity: O(branches) per decided packet.
         """
         queue = self._queues[branch]
-        if packet_id <= self.last_id or (queue and packet_id <= queue[-1].packet_id):
+        newest_id, accepted_us = self._newest[branch]
+        if packet_id < newest_id and not queue and now_us - accepted_us >= RESTART_AFTER_US:
+            self.last_id = min(self.last_id, packet_id - 1)
+        elif packet_id <= max(self.last_id, newest_id):
             self.counters["late"] += 1
             return []
+        self._newest[branch] = packet_id, now_us
         queue.append(_Entry(packet_id, packet, at_us, now_us, dropped_by, reply))
         released: list[Released] = []
         self._decide_ready(released)

@@ -13,6 +13,7 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.plane.merging import (
+    RESTART_AFTER_US,
     Conflict,
     Fate,
     Merger,
@@ -225,6 +226,18 @@ def test_what_waited_behind_a_lost_packet_comes_out_with_it() -> None:
         (2, Fate.LOST),
         (3, Fate.MERGED),
     ]
+
+
+def test_ids_begin_again_only_after_a_quiet_time():
+    merger = Merger(PLAIN2)
+
+    def fates(packet_id, now_us):
+        return [one.fate for branch in (0, 1) for one in merger.push(branch, packet_id, parse(FRAME), now_us)]
+
+    assert fates(5000, 0) == [Fate.MERGED]
+    assert fates(1, RESTART_AFTER_US - 1) == []
+    assert fates(5000, RESTART_AFTER_US) == [], "a duplicate"
+    assert fates(2, RESTART_AFTER_US) == [Fate.MERGED]
 
 
 def test_disorder_in_a_branch_is_late_and_never_merges_strangers() -> None:

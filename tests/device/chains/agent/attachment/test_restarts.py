@@ -6,6 +6,7 @@ import subprocess
 from contextlib import ExitStack
 
 from apps.chains.engine.chain import Chain
+from apps.chains.engine.hybrid import Copy, Nf, Parallel
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from nfvportal.linux.syscalls import inside_network
@@ -15,6 +16,7 @@ from tests.device.chains.agent.attachment.box import (
     DENIED_PORT,
     SERVER,
     SERVER_6,
+    SERVERS,
     UPLINK,
     running_box,
 )
@@ -56,6 +58,25 @@ def test_waiting_clients_get_their_data_after_each_kind_of_restart(tmp_path):
             assert client.recv(99) == how.encode()
             assert box.arrivals(SERVER, DENIED_PORT) == []
         assert box.events("chains.nf_restarted") == box.events("chains.forwarder_restarted") == []
+
+
+@in_namespace
+def test_a_parallel_chain_works_after_a_crash_that_its_server_has_outlived(tmp_path):
+    server = SERVERS[0]
+    with running_box(tmp_path, is_router=True) as box:
+        block = Parallel((Nf(0, server), Nf(1, server)), (Copy.SHARED,) * 2, server)
+        box.deploy(
+            Chain("edge", (nf("monitor"), nf("url_filter", blocked=["a.test"])), 1000),
+            root=block,
+            offloads_flows=False,
+        )
+        box.wait_passes()
+        with inside_network(box.client), socket.socket(type=socket.SOCK_DGRAM) as sender:
+            for _ in range(5000):  # the merge sees more ids than the last step can use up
+                sender.sendto(b"", (SERVER, DENIED_PORT))
+        box.wait_passes()
+        restart(box, signal.SIGKILL)
+        assert any(box.arrivals(SERVER) for _ in range(200))
 
 
 @in_namespace

@@ -1,5 +1,6 @@
 """Merges by compiled loops decide as the machine of the engine does, whatever is lost, dropped or late."""
 
+import itertools
 import random
 from collections.abc import Iterator
 
@@ -83,6 +84,22 @@ def test_it_decides_as_the_engine_does(benches: list[ServerBench], seed: int, is
     assert min(counters[name] for name in ("lost", "late", "dropped")) > 0
     (merge,) = bench.run.merges.values()
     assert merge.depth == merger.depth
+
+
+def test_packets_of_a_restarted_classifier_are_merged(benches):
+    bench = ServerBench(BRANCHES)
+    benches.append(bench)
+    (merge,) = bench.run.merges
+
+    def decided(number):
+        bench.pass_through([frame_of((number, branch, None), merge) for branch in range(3)])
+        bench.server.count()
+        return bench.run.counters[merge]["dropped"]
+
+    assert decided(10**9) == 1
+    numbers = itertools.count(1)
+    wait_until(lambda: decided(next(numbers)) == 2, "the merge follows the new ids")
+    assert decided(next(numbers)) == 3
 
 
 def test_who_is_silent_for_too_long_is_not_waited_for(benches: list[ServerBench]) -> None:
