@@ -1,5 +1,5 @@
 # Every target does its own set-up; a second run finds it done.
-SETUP := @sh nfvportal/supervise/setup.sh
+SETUP := @sh nfvportal/server/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE

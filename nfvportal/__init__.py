@@ -1,3 +1,9 @@
-"""nfvportal: the core that the apps plug into. Imports nothing, so that engines stay light."""
+"""nfvportal: the core that the apps plug into. Imports only the aliases, so that engines stay light."""
+
+import sys
+
+from nfvportal.aliases import AliasImporter
 
 __version__ = "0.12.0"
+
+sys.meta_path.insert(0, AliasImporter())

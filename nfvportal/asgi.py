@@ -20,7 +20,7 @@ if not (settings.FIELD_KEYS and settings.SECRET_KEY):
         "production needs SECRET_KEY and FIELD_KEYS: run nfvportal install, or set both"
     )
 
-from nfvportal.rest.bodies import PromptBodies  # noqa: E402  # after django.setup(): consumers import models
+from nfvportal.portal.web.rest.bodies import PromptBodies  # noqa: E402  # after django.setup(): consumers import models
 from nfvportal.routing import websocket_urlpatterns  # noqa: E402  # as above
 
 HTTP_THREADS = 10

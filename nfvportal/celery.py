@@ -10,17 +10,17 @@ from celery import Celery, signals
 from celery.contrib.django.task import DjangoTask
 from kombu.entity import Queue
 
-from nfvportal.workers.queues import PREFERRED
+from nfvportal.plugins.queues import PREFERRED
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
 
 from django.conf import settings
 from django.db import InterfaceError, OperationalError, close_old_connections
 
-from nfvportal.conf.django_apps import active_configs
+from nfvportal.plugins.queues import QUEUES
 from nfvportal.plugins.registry import registry
-from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S, VisibilityRenewal, broker_settings
-from nfvportal.workers.queues import QUEUES
+from nfvportal.portal.base.broker import VISIBILITY_TIMEOUT_S, VisibilityRenewal, broker_settings
+from nfvportal.portal.base.django_apps import active_configs
 
 # Left alone, Celery closes the connection to the database before and after every task: under the telemetry of the demo
 # twenty new ones a second. This many tasks may share one; Django says when it is too old or broken.
@@ -89,7 +89,7 @@ def celery_make(**options: Any) -> Celery:
             for row in registry().schedule
         },
         # The schedule is code: nothing to remember between starts, no file to leave behind.
-        beat_scheduler="nfvportal.workers.scheduler:LeasedScheduler",
+        beat_scheduler="nfvportal.portal.runtime.scheduler:LeasedScheduler",
         beat_max_loop_interval=1,
     )
     made.steps["consumer"].add(VisibilityRenewal)

@@ -46,7 +46,7 @@ def _run_django(name: str) -> None:
 
     try:
         if name == "up":  # needs only the settings; the processes that it starts load the rest
-            resolve_name("nfvportal.supervise.management.commands.up:Command")().run_from_argv(sys.argv)
+            resolve_name("nfvportal.server.management.commands.up:Command")().run_from_argv(sys.argv)
             return
         gc.disable()  # what is imported stays: there is nothing to collect, now or at the exit
         try:

@@ -1,6 +1,6 @@
 """The core's own declarations, in the same form as an app's."""
 
-from nfvportal.linux.trace_records import PROTOCOLS
+from nfvportal.datapath.linux.trace_records import PROTOCOLS
 from nfvportal.plugins import (
     PORTAL,
     AlarmKind,
@@ -21,7 +21,7 @@ from nfvportal.plugins import (
 from nfvportal.plugins.explain import STAGES, STEP_VERDICTS
 
 ALARM_DATA = {
-    "kind": Field("string", "The kind of alarm.", suggestions="nfvportal.alarms.kinds:kind_names"),
+    "kind": Field("string", "The kind of alarm.", suggestions="nfvportal.portal.alarms.kinds:kind_names"),
     "alarm": Field("integer", "The alarm's ID."),
     "words": Field("string", "The alarm's message."),
 }
@@ -46,7 +46,7 @@ PATH_FIELDS = {
 }
 
 EXPLAIN_PACKET = Query(
-    "nfvportal.explain.queries:explain_packet",
+    "nfvportal.portal.overview.explain.queries:explain_packet",
     "Explain a packet",
     "Returns what each device of a site does with the first packet of a connection. No packet is sent.",
     input={
@@ -76,50 +76,52 @@ MANIFEST = AppManifest(
     name="nfvportal",
     title="Platform",
     site_removal=(
-        "nfvportal.notices.site_removal:removal_steps",
-        "nfvportal.netbox.site_removal:removal_steps",
+        "nfvportal.portal.notices.site_removal:removal_steps",
+        "nfvportal.portal.config.netbox.site_removal:removal_steps",
     ),
     topics={
-        "devices": Topic("nfvportal.inventory.selectors:devices_snapshot", by_site=True),
-        "alarms": Topic("nfvportal.alarms.selectors:alarms_snapshot", by_site=True),
-        "events": Topic("nfvportal.events.selectors:events_snapshot", by_site=True),
-        "health": Topic("nfvportal.health.selectors:health_snapshot"),  # deprecated
-        "automation": Topic("nfvportal.automation.selectors:automation_snapshot"),
-        "jobs": Topic("nfvportal.jobs.selectors:jobs_snapshot"),
-        "job": Topic("nfvportal.jobs.selectors:jobs_snapshot", has_key=True),
+        "devices": Topic("nfvportal.portal.inventory.selectors:devices_snapshot", by_site=True),
+        "alarms": Topic("nfvportal.portal.alarms.selectors:alarms_snapshot", by_site=True),
+        "events": Topic("nfvportal.portal.events.selectors:events_snapshot", by_site=True),
+        "health": Topic("nfvportal.portal.runtime.health.selectors:health_snapshot"),  # deprecated
+        "automation": Topic("nfvportal.portal.automation.selectors:automation_snapshot"),
+        "jobs": Topic("nfvportal.portal.jobs.selectors:jobs_snapshot"),
+        "job": Topic("nfvportal.portal.jobs.selectors:jobs_snapshot", has_key=True),
     },
     api_enums={
-        "AutomationOutcomeEnum": "nfvportal.automation.models.Outcome.choices",
-        "JobStateEnum": "nfvportal.jobs.models.JobState.values",
-        "TokenStateEnum": "nfvportal.accounts.selectors.TOKEN_STATES",
+        "AutomationOutcomeEnum": "nfvportal.portal.automation.models.Outcome.choices",
+        "JobStateEnum": "nfvportal.portal.jobs.models.JobState.values",
+        "TokenStateEnum": "nfvportal.portal.accounts.selectors.TOKEN_STATES",
     },
     csv_tables={
         "sites": CsvTable(
-            "nfvportal.inventory.api.serializers:SiteSerializer", "nfvportal.inventory.selectors:site_list"
+            "nfvportal.portal.inventory.api.serializers:SiteSerializer",
+            "nfvportal.portal.inventory.selectors:site_list",
         ),
         "devices": CsvTable(
-            "nfvportal.inventory.api.serializers:DeviceSerializer",
-            "nfvportal.inventory.selectors:device_list",
+            "nfvportal.portal.inventory.api.serializers:DeviceSerializer",
+            "nfvportal.portal.inventory.selectors:device_list",
         ),
         "interfaces": CsvTable(
-            "nfvportal.inventory.api.serializers:InterfaceSerializer",
-            "nfvportal.inventory.selectors:interface_list",
+            "nfvportal.portal.inventory.api.serializers:InterfaceSerializer",
+            "nfvportal.portal.inventory.selectors:interface_list",
             key=("device", "name"),
         ),
         "links": CsvTable(
-            "nfvportal.inventory.api.serializers:LinkSerializer", "nfvportal.inventory.selectors:link_list"
+            "nfvportal.portal.inventory.api.serializers:LinkSerializer",
+            "nfvportal.portal.inventory.selectors:link_list",
         ),
     },
     config_sections={
-        "sites": "nfvportal.config.inventory_sections:Sites",
-        "devices": "nfvportal.config.inventory_sections:Devices",
-        "interfaces": "nfvportal.config.inventory_sections:Interfaces",
-        "links": "nfvportal.config.inventory_sections:Links",
-        "recipients": "nfvportal.config.notification_sections:Recipients",
-        "maintenance_windows": "nfvportal.config.notification_sections:MaintenanceWindows",
-        "netbox_sources": "nfvportal.netbox.section:Sources",
-        "automation_rules": "nfvportal.automation.section:Rules",
-        "users": "nfvportal.config.user_section:Users",
+        "sites": "nfvportal.portal.config.inventory_sections:Sites",
+        "devices": "nfvportal.portal.config.inventory_sections:Devices",
+        "interfaces": "nfvportal.portal.config.inventory_sections:Interfaces",
+        "links": "nfvportal.portal.config.inventory_sections:Links",
+        "recipients": "nfvportal.portal.config.notification_sections:Recipients",
+        "maintenance_windows": "nfvportal.portal.config.notification_sections:MaintenanceWindows",
+        "netbox_sources": "nfvportal.portal.config.netbox.section:Sources",
+        "automation_rules": "nfvportal.portal.automation.section:Rules",
+        "users": "nfvportal.portal.config.user_section:Users",
     },
     config_exempt={
         **dict.fromkeys(
@@ -297,9 +299,9 @@ MANIFEST = AppManifest(
         ),
     },
     queries={"inventory.explain_packet": EXPLAIN_PACKET},
-    metrics=["nfvportal.notices.selectors:alarm_metrics"],
-    seeds=["nfvportal.automation.services:rules_seed"],
-    subscriptions={"automation.process_event": "nfvportal.automation.selectors:is_awaited"},
+    metrics=["nfvportal.portal.notices.selectors:alarm_metrics"],
+    seeds=["nfvportal.portal.automation.services:rules_seed"],
+    subscriptions={"automation.process_event": "nfvportal.portal.automation.selectors:is_awaited"},
     schedule=[
         Periodic("inventory.check_standbys", 20, "engine", "warn of standbys that lack an inherited role"),
         Periodic("automation.check_rules", 60, "control", "check stored rules for unknown placeholders"),
@@ -308,21 +310,21 @@ MANIFEST = AppManifest(
             5,
             "control",
             "undo the actions of rules that are due",
-            when="nfvportal.automation.tasks:undo_work",
+            when="nfvportal.portal.automation.tasks:undo_work",
         ),
         Periodic(
             "events.sweep",
             2,
             "control",
             "redispatch events whose tasks were lost in a crash",
-            when="nfvportal.events.tasks:sweep_work",
+            when="nfvportal.portal.events.tasks:sweep_work",
         ),
         Periodic(
             "events.react",
             5,
             "notices",
             "run the bulk reactions whose message was lost",
-            when="nfvportal.events.tasks:react_work",
+            when="nfvportal.portal.events.tasks:react_work",
         ),
         Periodic("inventory.check_portal", 15, "notices", "raise alarms about the portal's disk and backlog"),
         Periodic(
@@ -330,7 +332,7 @@ MANIFEST = AppManifest(
             2,
             "engine",
             "move the agents' summaries into history",
-            when="nfvportal.inventory.tasks:store_summaries_work",
+            when="nfvportal.portal.fleet.tasks:store_summaries_work",
         ),
         Periodic("jobs.retention", 3600, "telemetry", "apply the retention rules of all tables"),
         Periodic(
@@ -338,14 +340,14 @@ MANIFEST = AppManifest(
             5,
             "notices",
             "open and close alarms that are due",
-            when="nfvportal.alarms.tasks:sweep_work",
+            when="nfvportal.portal.alarms.tasks:sweep_work",
         ),
         Periodic(
             "notices.sweep",
             5,
             "notices",
             "send notifications, and retry those that failed",
-            when="nfvportal.notices.tasks:sweep_work",
+            when="nfvportal.portal.notices.tasks:sweep_work",
         ),
         Periodic("alarms.retention", 3600, "telemetry", "delete old closed alarms"),
         Periodic(
@@ -353,7 +355,7 @@ MANIFEST = AppManifest(
             5,
             "control",
             "restart jobs whose worker died",
-            when="nfvportal.jobs.tasks:sweep_work",
+            when="nfvportal.portal.jobs.tasks:sweep_work",
         ),
         Periodic("inventory.sweep_offline", 5, "notices", "mark devices offline whose agent timed out"),
         Periodic(
@@ -361,7 +363,7 @@ MANIFEST = AppManifest(
             2,
             "control",
             "recompute pending device configurations",
-            when="nfvportal.inventory.tasks:reconcile_work",
+            when="nfvportal.portal.fleet.tasks:reconcile_work",
         ),
         Periodic(
             "inventory.reconcile_all",
@@ -375,14 +377,14 @@ MANIFEST = AppManifest(
             10,
             "control",
             "start the NetBox imports that are due",
-            when="nfvportal.netbox.tasks:sweep_work",
+            when="nfvportal.portal.config.netbox.tasks:sweep_work",
         ),
         Periodic(
             "lab.demo",
             2,
             "control",
             "finish the demo's set-up and adapt its traffic",
-            when="nfvportal.testbed.tasks:demo_work",
+            when="nfvportal.portal.demo.tasks:demo_work",
         ),
         Periodic("health.heartbeat_control", 5, "control", "heartbeat of the scheduler and control queue"),
         Periodic("health.heartbeat_engine", 5, "engine", "heartbeat of the engine queue"),
@@ -391,25 +393,27 @@ MANIFEST = AppManifest(
         Periodic("health.heartbeat_telemetry", 5, "telemetry", "heartbeat of the telemetry queue"),
     ],
     jobs={
-        "lab.fault": JobKind("nfvportal.testbed.fault_job:run", "Lab fault"),
+        "lab.fault": JobKind("nfvportal.portal.demo.fault_job:run", "Lab fault"),
         "inventory.import_csv": JobKind(
-            "nfvportal.inventory.import_job:run", "Inventory import", minimum=UserRole.ADMIN
+            "nfvportal.portal.inventory.tables.import_job:run", "Inventory import", minimum=UserRole.ADMIN
         ),
         "config.diff": JobKind(
-            "nfvportal.config.runs:run_job", "Configuration preview", minimum=UserRole.ADMIN
+            "nfvportal.portal.config.runs:run_job", "Configuration preview", minimum=UserRole.ADMIN
         ),
         "config.apply": JobKind(
-            "nfvportal.config.runs:run_job", "Configuration apply", minimum=UserRole.ADMIN
+            "nfvportal.portal.config.runs:run_job", "Configuration apply", minimum=UserRole.ADMIN
         ),
         "config.rollout": JobKind(
-            "nfvportal.changes.rollout:rollout_run", "Staged change", minimum=UserRole.ADMIN
+            "nfvportal.portal.config.changes.rollout:rollout_run", "Staged change", minimum=UserRole.ADMIN
         ),
-        "config.revert": JobKind("nfvportal.changes.revert:revert_run", "Revert", minimum=UserRole.ADMIN),
+        "config.revert": JobKind(
+            "nfvportal.portal.config.changes.revert:revert_run", "Revert", minimum=UserRole.ADMIN
+        ),
         "netbox.import": JobKind(
-            "nfvportal.netbox.imports:import_job", "NetBox import", minimum=UserRole.ADMIN
+            "nfvportal.portal.config.netbox.imports:import_job", "NetBox import", minimum=UserRole.ADMIN
         ),
         "inventory.update_agents": JobKind(
-            "nfvportal.inventory.update_job:run", "Agent update", minimum=UserRole.ADMIN
+            "nfvportal.portal.fleet.update_job:run", "Agent update", minimum=UserRole.ADMIN
         ),
     },
     retention={
@@ -496,7 +500,7 @@ MANIFEST = AppManifest(
             "",
             "seconds after which alarms open and close, instead of their defaults: `KIND=OPENS` or "
             "`KIND=OPENS/CLOSES`, separated by commas, such as `health.backlog=300/60`",
-            check="nfvportal.alarms.delays:check_delays",
+            check="nfvportal.portal.alarms.delays:check_delays",
         ),
     },
     benchmarks={

@@ -3,8 +3,8 @@
 from channels.auth import AuthMiddlewareStack
 from django.urls import path
 
-from nfvportal.inventory.consumers import AgentConsumer
-from nfvportal.live.consumers import LiveConsumer
+from nfvportal.portal.fleet.consumers import AgentConsumer
+from nfvportal.portal.web.live.consumers import LiveConsumer
 
 websocket_urlpatterns = [
     path("ws/live/", AuthMiddlewareStack(LiveConsumer.as_asgi())),  # type: ignore[arg-type]  # for URLRouter, which calls them as ASGI does

@@ -9,14 +9,14 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from django.core.exceptions import ImproperlyConfigured
 
 from nfvportal import __version__
-from nfvportal.conf import configuration
-from nfvportal.conf.configuration import flag, number, setting
-from nfvportal.conf.layout import IMPORT_ROOT, IS_CHECKOUT, RESOURCE_DIR
+from nfvportal.common.layout import IMPORT_ROOT, IS_CHECKOUT, RESOURCE_DIR
+from nfvportal.environment import configuration
+from nfvportal.environment.configuration import flag, number, setting
+from nfvportal.environment.valkey_url import valkey_url_verified
 from nfvportal.plugins import Setting
 from nfvportal.plugins.discovery import DEFAULT_APPS, installed_settings
 from nfvportal.plugins.registry import registry
-from nfvportal.servers.storage.options import storage_entry
-from nfvportal.supervise.valkey import valkey_url_verified
+from nfvportal.portal.runtime.servers.storage.options import storage_entry
 
 BASE_DIR = IMPORT_ROOT
 PATHS = configuration.PATHS
@@ -27,7 +27,7 @@ def _database(url: str) -> dict[str, Any]:
     parts = urlsplit(url)
     query = {key: values[-1] for key, values in parse_qs(parts.query).items()}
     return {
-        "ENGINE": "nfvportal.servers.database",
+        "ENGINE": "nfvportal.portal.runtime.servers.database",
         "NAME": unquote(parts.path.lstrip("/")) or "nfvportal",
         "USER": unquote(parts.username or query.pop("user", "")),
         "PASSWORD": unquote(parts.password or ""),
@@ -78,7 +78,7 @@ LAB_SOCKET = Path(setting("LAB_SOCKET", str(PATHS.run / "lab.sock")))
 AGENTS_DIR = PATHS.state / "agents"
 
 INSTALLED_APPS = [
-    "nfvportal.accounts.admin_config.PortalAdminConfig",
+    "nfvportal.portal.accounts.admin_config.PortalAdminConfig",
     "django.contrib.auth",
     "django.contrib.contenttypes",
     "django.contrib.sessions",
@@ -94,43 +94,44 @@ INSTALLED_APPS = [
     "rest_framework",
     "drf_spectacular",
     "drf_spectacular_sidecar",
-    "nfvportal.supervise",
-    "nfvportal.servers",
-    "nfvportal.servers.storage",
-    "nfvportal.accounts",
-    "nfvportal.audit",
-    "nfvportal.events",
-    "nfvportal.interfaces",
-    "nfvportal.alarms",
-    "nfvportal.live",
-    "nfvportal.jobs",
-    "nfvportal.health",
-    "nfvportal.inventory",
-    "nfvportal.notices",
-    "nfvportal.config",
-    "nfvportal.changes",
-    "nfvportal.netbox",
-    "nfvportal.automation",
-    "nfvportal.lab",
-    "nfvportal.testbed",
-    "nfvportal.overview",
-    "nfvportal.bench",
+    "nfvportal.server",
+    "nfvportal.portal.runtime.servers",
+    "nfvportal.portal.runtime.servers.storage",
+    "nfvportal.portal.accounts",
+    "nfvportal.portal.audit",
+    "nfvportal.portal.events",
+    "nfvportal.portal.interfaces",
+    "nfvportal.portal.alarms",
+    "nfvportal.portal.web.live",
+    "nfvportal.portal.jobs",
+    "nfvportal.portal.runtime.health",
+    "nfvportal.portal.inventory",
+    "nfvportal.portal.fleet",
+    "nfvportal.portal.notices",
+    "nfvportal.portal.config",
+    "nfvportal.portal.config.changes",
+    "nfvportal.portal.config.netbox",
+    "nfvportal.portal.automation",
+    "nfvportal.server.lab",
+    "nfvportal.portal.demo",
+    "nfvportal.portal.overview",
+    "nfvportal.server.bench",
     *(app.django_app for app in (*registry().apps.values(), *registry().dormant) if app.django_app),
 ]
 
 MIDDLEWARE = [
-    "nfvportal.health.middleware.ProbeMiddleware",
+    "nfvportal.portal.runtime.health.middleware.ProbeMiddleware",
     "django.middleware.security.SecurityMiddleware",
     "whitenoise.middleware.WhiteNoiseMiddleware",
-    "nfvportal.health.middleware.MetricsMiddleware",
-    "nfvportal.accounts.middleware.ContentSecurityPolicyMiddleware",
+    "nfvportal.portal.runtime.health.middleware.MetricsMiddleware",
+    "nfvportal.portal.accounts.middleware.ContentSecurityPolicyMiddleware",
     "django.contrib.sessions.middleware.SessionMiddleware",
     "django.middleware.common.CommonMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",
     "django.contrib.messages.middleware.MessageMiddleware",
-    "nfvportal.accounts.drafts.DraftMiddleware",
-    "nfvportal.audit.journal.OriginMiddleware",
+    "nfvportal.portal.accounts.drafts.DraftMiddleware",
+    "nfvportal.portal.audit.journal.OriginMiddleware",
     "allauth.account.middleware.AccountMiddleware",
     "django.middleware.clickjacking.XFrameOptionsMiddleware",
 ]
@@ -161,10 +162,10 @@ TEMPLATES = [
                 "django.template.context_processors.request",
                 "django.contrib.auth.context_processors.auth",
                 "django.contrib.messages.context_processors.messages",
-                "nfvportal.accounts.context.portal",
-                "nfvportal.alarms.views.navigation",
-                "nfvportal.health.views.room",
-                "nfvportal.health.kernel_builds.context",
+                "nfvportal.portal.accounts.context.portal",
+                "nfvportal.portal.alarms.views.navigation",
+                "nfvportal.portal.runtime.health.views.room",
+                "nfvportal.portal.runtime.health.kernel_builds.context",
             ],
         },
     },
@@ -192,7 +193,7 @@ AUTH_PASSWORD_VALIDATORS = [
     {"NAME": "django.contrib.auth.password_validation.UserAttributeSimilarityValidator"},
     {"NAME": "django.contrib.auth.password_validation.MinimumLengthValidator", "OPTIONS": {"min_length": 10}},
     {"NAME": "django.contrib.auth.password_validation.CommonPasswordValidator"},
-    {"NAME": "nfvportal.accounts.passwords.NewPasswordEndsAccess"},
+    {"NAME": "nfvportal.portal.accounts.passwords.NewPasswordEndsAccess"},
 ]
 LOGIN_URL = "login"
 LOGIN_REDIRECT_URL = "overview"
@@ -224,12 +225,12 @@ SOCIALACCOUNT_PROVIDERS = {
         else [],
     }
 }
-ACCOUNT_ADAPTER = "nfvportal.accounts.adapters.PeopleAdapter"
+ACCOUNT_ADAPTER = "nfvportal.portal.accounts.adapters.PeopleAdapter"
 ACCOUNT_EMAIL_VERIFICATION = "none"
 ACCOUNT_SIGNUP_FIELDS = ["username*", "password1*"]
-SOCIALACCOUNT_ADAPTER = "nfvportal.accounts.adapters.SingleSignOnAdapter"
+SOCIALACCOUNT_ADAPTER = "nfvportal.portal.accounts.adapters.SingleSignOnAdapter"
 SOCIALACCOUNT_LOGIN_ON_GET = True  # a form that leads to the provider would break our own policy for forms
-MFA_ADAPTER = "nfvportal.accounts.adapters.SecondFactorAdapter"
+MFA_ADAPTER = "nfvportal.portal.accounts.adapters.SecondFactorAdapter"
 MFA_ALLOW_UNVERIFIED_EMAIL = True
 MFA_TOTP_ISSUER = "nfvportal"
 MFA_TOTP_TOLERANCE = 1  # 30 s: telephones' clocks differ
@@ -255,15 +256,15 @@ WHITENOISE_AUTOREFRESH = DEBUG or PROFILE == "test"
 
 REST_FRAMEWORK = {
     "DEFAULT_AUTHENTICATION_CLASSES": [
-        "nfvportal.rest.authentication.BearerAuthentication",
-        "nfvportal.rest.authentication.StrictSessionAuthentication",
+        "nfvportal.portal.web.rest.authentication.BearerAuthentication",
+        "nfvportal.portal.web.rest.authentication.StrictSessionAuthentication",
     ],
-    "DEFAULT_PERMISSION_CLASSES": ["nfvportal.rest.permissions.ViewerReadsOperatorWrites"],
+    "DEFAULT_PERMISSION_CLASSES": ["nfvportal.portal.web.rest.permissions.ViewerReadsOperatorWrites"],
     "DEFAULT_SCHEMA_CLASS": "drf_spectacular.openapi.AutoSchema",
-    "DEFAULT_PAGINATION_CLASS": "nfvportal.rest.pagination.KeysetPagination",
-    "EXCEPTION_HANDLER": "nfvportal.rest.problems.problem_handler",
+    "DEFAULT_PAGINATION_CLASS": "nfvportal.portal.web.rest.pagination.KeysetPagination",
+    "EXCEPTION_HANDLER": "nfvportal.portal.web.rest.problems.problem_handler",
     "DEFAULT_RENDERER_CLASSES": ["rest_framework.renderers.JSONRenderer"],
-    "DEFAULT_PARSER_CLASSES": ["nfvportal.rest.parsers.BoundedJSONParser"],
+    "DEFAULT_PARSER_CLASSES": ["nfvportal.portal.web.rest.parsers.BoundedJSONParser"],
     "PAGE_SIZE": 50,
     # ``format`` is a parameter of exports, not another way to say Accept.
     "URL_FORMAT_OVERRIDE": None,
@@ -281,8 +282,8 @@ SPECTACULAR_SETTINGS = {
     "ENUM_NAME_OVERRIDES": registry().api_enums,
     "POSTPROCESSING_HOOKS": [
         "drf_spectacular.hooks.postprocess_schema_enums",
-        "nfvportal.rest.renamed.describe_renamed_fields",
-        "nfvportal.interfaces.api.openapi.describe_interfaces",
+        "nfvportal.portal.web.rest.renamed.describe_renamed_fields",
+        "nfvportal.portal.interfaces.api.openapi.describe_interfaces",
     ],
 }
 
@@ -311,7 +312,7 @@ LOGGING = {
     "version": 1,
     "disable_existing_loggers": False,
     "formatters": {"line": {"format": "%(asctime)s %(levelname)s %(name)s %(message)s"}},
-    "filters": {"outages": {"()": "nfvportal.health.outages.OutageFilter"}},
+    "filters": {"outages": {"()": "nfvportal.portal.runtime.health.outages.OutageFilter"}},
     "handlers": {"console": {"class": "logging.StreamHandler", "formatter": "line", "filters": ["outages"]}},
     "root": {"handlers": ["console"], "level": setting("LOG_LEVEL", "INFO")},
     "loggers": {

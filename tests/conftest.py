@@ -10,8 +10,8 @@ from django.test import TransactionTestCase
 from hypothesis import settings
 from pytest_django import DjangoDbBlocker
 
-from nfvportal.bench.steal import has_host, processors_awake
 from nfvportal.lab.launch import LabForbidden
+from nfvportal.server.bench.steal import has_host, processors_awake
 from tests.bed.portal import RUNNING
 from tests.support.examples import PROFILE, examples
 from tests.support.scheduling import part_of

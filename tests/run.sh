@@ -41,7 +41,7 @@ run_tests() {
 }
 
 compile_kernels() {
-    sh nfvportal/supervise/setup.sh loops
+    sh nfvportal/server/setup.sh loops
 }
 
 case "${1:-}" in

@@ -12,11 +12,11 @@ from apps.chains.formats.definition import service_parse
 from apps.chains.formats.plan_json import profile_parse, profile_to_json
 from apps.chains.models import Chain, ChainPlacement, ChainRevision, Deployment, NfType, Plan
 from apps.chains.services.nf_types import nf_type_delete, nf_type_edited
-from nfvportal.accounts.guarded_admin import GuardedAdmin
-from nfvportal.accounts.read_only import ReadOnlyAdmin
-from nfvportal.audit.services import audit_record
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.json_field import StrictJSONField
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.guarded_admin import GuardedAdmin
+from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.web.pages.json_field import StrictJSONField
 
 
 class NfTypeForm(ModelForm[NfType]):

@@ -50,16 +50,16 @@ from apps.chains.services.nf_types import (
 from apps.chains.services.rule_sets import override_delete, override_save, rule_set_delete, rule_set_save
 from apps.chains.services.setting_alarms import matching_by_name
 from apps.chains.specs import CLASSIFIER_ROLE
-from nfvportal.accounts.access import Role
-from nfvportal.accounts.sealing import SECRET
-from nfvportal.config.models import ChangeRecord
-from nfvportal.config.schema import object_schema
-from nfvportal.config.section import Data, Edit, FieldPath, Section
-from nfvportal.inputs.values import parse_flag
-from nfvportal.inventory.kernel_needs import kernel_warnings
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.form_layout import Step
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_flag
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.accounts.sealing import SECRET
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.schema import object_schema
+from nfvportal.portal.config.section import Data, Edit, FieldPath, Section
+from nfvportal.portal.inventory.kernel_needs import kernel_warnings
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.pages.form_layout import Step
 
 NOTE = "configuration"
 

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from apps.chains.models import Appliance, AttachmentMode, AttachmentPoint
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.ports import port_conflict
-from nfvportal.inventory.site_networks import routed_networks
 from nfvportal.plugins import PortUse
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.ports import port_conflict
+from nfvportal.portal.inventory.site_networks import routed_networks
 
 
 @dataclass(frozen=True, slots=True)

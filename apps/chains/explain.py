@@ -24,11 +24,11 @@ from apps.chains.mapping import planned_chain
 from apps.chains.models import AttachmentPoint, Chain, Deployment, ManagedChain, NfType
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
 from apps.chains.specs import CLASSIFIER_ROLE
-from nfvportal.inventory.models import Interface
-from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.trace_records import Packet
+from nfvportal.common.checks import list_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.trace_records import Packet
 from nfvportal.plugins import Explanation, Inspection, Step
+from nfvportal.portal.inventory.models import Interface
 
 MAX_RULES: Final = 4096
 Facts = Mapping[str, Any]

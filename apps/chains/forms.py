@@ -11,12 +11,19 @@ from apps.chains.models import AttachmentMode, AttachmentPoint, FailurePolicy
 from apps.chains.services import rollouts
 from apps.chains.services.attachments import EDITABLE, attachment_needs, attachment_save, roles_remove
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
-from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, port_input, site_field
-from nfvportal.inventory.models import Device, DeviceKind
-from nfvportal.inventory.services import Actor
-from nfvportal.inventory.site_networks import routed_networks
-from nfvportal.jobs.stages import pause_field, stage_size_field
-from nfvportal.pages.widgets import Input, ListField, MappingField
+from nfvportal.portal.inventory.guided_form import (
+    Added,
+    GuidedForm,
+    Step,
+    device_with_roles,
+    port_input,
+    site_field,
+)
+from nfvportal.portal.inventory.models import Device, DeviceKind
+from nfvportal.portal.inventory.services import Actor
+from nfvportal.portal.inventory.site_networks import routed_networks
+from nfvportal.portal.jobs.stages import pause_field, stage_size_field
+from nfvportal.portal.web.pages.widgets import Input, ListField, MappingField
 
 _FABRIC = "Name the interface towards the {} “fabric” and bring it up."
 

@@ -24,10 +24,10 @@ from apps.chains.formats.plan_json import (
     service_from_json,
 )
 from apps.chains.models import Appliance, Chain, ChainRevision, Deployment, NfType, Plan
-from nfvportal.accounts.sealing import with_open_secrets, without_secrets
-from nfvportal.inputs.records import read_record
-from nfvportal.inventory.models import Device, Link
-from nfvportal.inventory.site_networks import network_prefixes
+from nfvportal.common.inputs.records import read_record
+from nfvportal.portal.accounts.sealing import with_open_secrets, without_secrets
+from nfvportal.portal.inventory.models import Device, Link
+from nfvportal.portal.inventory.site_networks import network_prefixes
 
 FABRIC: Final = "fabric"
 # What a server offers when its agent does not say.

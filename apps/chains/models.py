@@ -9,7 +9,7 @@ from django.db import models
 from django.db.models.functions import Now
 
 from apps.chains.engine.plane.compile import CLASSIFIER
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 SLUG_LENGTH = 64
 # Reasons of plans that the portal made by itself begin so.

@@ -17,10 +17,10 @@ from apps.chains.models import Chain, Deployment, LatencySample, NfType
 from apps.chains.selectors import chain_alarm_list, chain_list, chain_rows
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
-from nfvportal.accounts.access import AnyUser, Role, has_role
-from nfvportal.inventory.models import DeviceStatus, Site
 from nfvportal.plugins.overview import Cell, Chart, Metric, SearchHit, SiteSection, State, Tile
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role
+from nfvportal.portal.inventory.models import DeviceStatus, Site
 
 CHART_WINDOW: Final = timedelta(minutes=5)
 CHART_STEP_S: Final = 5

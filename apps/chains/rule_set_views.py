@@ -9,9 +9,9 @@ from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.rule_sets import chains_using, rule_set_list, running_jobs
 from apps.chains.services import rule_sets
 from apps.chains.specs import SERVER_ROLE, takes_rule_sets
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.changes.pages import object_page
-from nfvportal.inventory.services import device_authenticate
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.config.changes.pages import object_page
+from nfvportal.portal.inventory.services import device_authenticate
 
 
 @role_required(Role.VIEWER)

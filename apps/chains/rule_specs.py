@@ -5,7 +5,7 @@ from functools import cached_property
 from typing import Any, Final
 
 from apps.chains.models import Chain, NfType, RuleSet, SignatureOverride
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 _NEW_PARAMETERS: Final = (
     "rule_sets",

@@ -20,12 +20,12 @@ from apps.chains.services.nf_types import profiles_follow
 from apps.chains.services.plans import plan_make
 from apps.chains.services.split_demo import has_suricata
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
-from nfvportal.inventory.answers import answers_of
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.seeds import seed_once
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.services import job_start
 from nfvportal.lab.demo_wiring import SERVER_ADDRESS
+from nfvportal.portal.inventory.answers import answers_of
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.seeds import seed_once
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.services import job_start
 
 Functions = tuple[tuple[str, str, dict[str, Any]], ...]
 

@@ -1,6 +1,6 @@
 """What classifiers, servers and switches shall do: functions of the deployments that are installed.
 
-See ``nfvportal/desired.py`` for who calls them. Operator tables name servers as they were called when the plan was
+See ``inventory/desired.py`` for who calls them. Operator tables name servers as they were called when the plan was
 made; a deployment knows which devices those are (``device_ids``), so a device may be renamed under way.
 """
 
@@ -51,13 +51,13 @@ from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deploymen
 from apps.chains.rule_specs import RuleParameters
 from apps.chains.split_specs import pool_params, split_spec
 from apps.chains.store_specs import store_views
-from nfvportal.desired import Spec, Words
-from nfvportal.inputs.records import read_record, write_record
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.inventory.selectors import links_of
-from nfvportal.inventory.standby import active_ids
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.testbed.demo import is_demo, is_traffic_heavy
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import read_record, write_record
+from nfvportal.portal.demo.demo import is_demo, is_traffic_heavy
+from nfvportal.portal.inventory.desired import Spec, Words
+from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.selectors import links_of
+from nfvportal.portal.inventory.standby import active_ids
 
 CLASSIFIER_ROLE: Final = "chains.classifier"
 SERVER_ROLE: Final = "chains.server"

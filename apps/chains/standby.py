@@ -4,10 +4,10 @@ from apps.chains.coverage import coverage_of, mode_of
 from apps.chains.mapping import planned_chain
 from apps.chains.models import AttachmentMode, Deployment, FailurePolicy
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, SWITCH_ROLE, attachment_of, can_stand_by
-from nfvportal.inventory.desired_states import devices_mark, roles_mark
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import TakeoverEffects
+from nfvportal.portal.inventory.desired_states import devices_mark, roles_mark
+from nfvportal.portal.inventory.models import Device
 
 
 def applies(device: Device, standby: Device) -> bool:

@@ -27,10 +27,10 @@ from apps.chains.services import (
     setting_alarms,
     telemetry,
 )
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.jobs.each import for_each
-from nfvportal.workers.work import Work
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.jobs.each import for_each
 
 
 @shared_task(name="chains.record_undeclared_write")

@@ -22,16 +22,16 @@ from apps.chains.services.baselines import baseline_pair
 from apps.chains.services.detections import SIGNATURE_MATCHED
 from apps.chains.services.rollouts import rollout_begin
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.alarms.selectors import alarm_list
-from nfvportal.changes.pages import object_page
-from nfvportal.inventory.guided_form import guided_page
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.standby import standbys_with
-from nfvportal.jobs.models import Job
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.listing import Choice, Column, listing_of
-from nfvportal.testbed.demo import is_demo
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.alarms.selectors import alarm_list
+from nfvportal.portal.config.changes.pages import object_page
+from nfvportal.portal.demo.demo import is_demo
+from nfvportal.portal.inventory.guided_form import guided_page
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.standby import standbys_with
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 DEVICE_COLUMNS = (
     Column("Device", "name", lambda row: row.device.name),

@@ -9,8 +9,8 @@ from django.http import HttpRequest
 from apps.cluster.forms import ClusterForm
 from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.services.clusters import cluster_delete, cluster_save
-from nfvportal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
-from nfvportal.inventory.table_admin import AS_WORDS
+from nfvportal.portal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
+from nfvportal.portal.inventory.tables.table_admin import AS_WORDS
 
 
 @admin.register(Cluster)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from nfvportal.supervise.check import LIVE_WITHIN_S, RoundTrip, Step, poll
+from nfvportal.server.check import LIVE_WITHIN_S, RoundTrip, Step, poll
 
 
 def steps(trip: RoundTrip) -> Iterator[Step]:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from django.urls import reverse
 
-from nfvportal.linux.numbers import PROTECTION_TABLES
+from nfvportal.datapath.linux.numbers import PROTECTION_TABLES
 from nfvportal.plugins import Explanation, Step
 
 

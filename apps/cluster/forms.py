@@ -12,12 +12,12 @@ from apps.cluster.mapping import SWITCH_ROLE, missing_links
 from apps.cluster.models import Cluster, ClusterKind
 from apps.cluster.services.clusters import EDITABLE, SECRETS, cluster_check, cluster_save
 from apps.cluster.specs import ROLE, probe_port
-from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
-from nfvportal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind
-from nfvportal.inventory.services import Actor, entity_save
-from nfvportal.inventory.table_admin import WordsField
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.fields import RateField
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
+from nfvportal.portal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind
+from nfvportal.portal.inventory.services import Actor, entity_save
+from nfvportal.portal.inventory.tables.table_admin import WordsField
+from nfvportal.portal.web.pages.fields import RateField
 
 # TABLE: form field -> the kind and the role of the devices that it names.
 DEVICE_FIELDS: Final = {"hosts": (DeviceKind.CONTROLLER, ROLE), "switches": (DeviceKind.SWITCH, SWITCH_ROLE)}

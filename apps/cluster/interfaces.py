@@ -5,8 +5,8 @@ from typing import Any
 
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
-from nfvportal.interfaces.contract import Caller
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import Caller
 
 
 def cluster_names() -> Iterable[str]:

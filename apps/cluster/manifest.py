@@ -17,8 +17,8 @@ from nfvportal.plugins import (
 )
 
 PAGE = "/cluster/{cluster}/"
-SWITCH = Owner(["cluster.switch"], {"link": "apps.cluster.ownership:own_links"})
-OWN_CLUSTERS = {"cluster": "apps.cluster.ownership:own_clusters"}
+SWITCH = Owner(["cluster.switch"], {"link": "apps.cluster.selectors.ownership:own_links"})
+OWN_CLUSTERS = {"cluster": "apps.cluster.selectors.ownership:own_clusters"}
 MEMBER = Owner(["cluster.member"], OWN_CLUSTERS)
 
 MANIFEST = AppManifest(
@@ -54,10 +54,10 @@ MANIFEST = AppManifest(
         ),
         "cluster.server": AgentRole(
             "apps.cluster.agent.server.role:Server",
-            spec="apps.cluster.deployment_specs:server_spec",
-            summary="apps.cluster.deployment_specs:server_summary",
+            spec="apps.cluster.specs.deployments:server_spec",
+            summary="apps.cluster.specs.deployments:server_summary",
             samples_task="cluster.ingest_server_samples",
-            samples_owner={"token": "apps.cluster.ownership:own_deployments"},
+            samples_owner={"token": "apps.cluster.selectors.ownership:own_deployments"},
             programs={"etcd": "etcd-server", "etcdctl": "etcd-client"},
             keeps_data=True,
             description="Runs and supervises the members of clusters that the portal deploys.",
@@ -65,10 +65,10 @@ MANIFEST = AppManifest(
         ),
         "cluster.p4": AgentRole(
             "apps.cluster.agent.switches.p4_role:P4Switch",
-            spec="apps.cluster.p4_specs:p4_spec",
-            summary="apps.cluster.p4_specs:p4_summary",
+            spec="apps.cluster.specs.p4:p4_spec",
+            summary="apps.cluster.specs.p4:p4_summary",
             samples_task="cluster.ingest_p4_samples",
-            samples_owner={"token": "apps.cluster.ownership:assisted_deployments"},
+            samples_owner={"token": "apps.cluster.selectors.ownership:assisted_deployments"},
             description="Runs a BMv2 switch that forwards frames between its ports and assists Raft clusters.",
             requires="`p4c`, `simple_switch` and `simple_switch_CLI` on `PATH`, and `nftables`.",
         ),
@@ -93,7 +93,7 @@ MANIFEST = AppManifest(
     ],
     queries=declarations.QUERIES,
     store_backends={"raft": "apps.cluster.agent.raft.backend:RaftBackend"},
-    store_connection="apps.cluster.stores:nf_connection",
+    store_connection="apps.cluster.selectors.stores:nf_connection",
     rules=declarations.RULES,
     events={
         **declarations.EVENTS,
@@ -234,8 +234,8 @@ MANIFEST = AppManifest(
     jobs={"cluster.gameday": JobKind("apps.cluster.services.gamedays:run", "Game day")},
     config_sections={
         "cluster.clusters": "apps.cluster.config:Clusters",
-        "cluster.deployments": "apps.cluster.deployment_config:Deployments",
-        "cluster.clients": "apps.cluster.deployment_config:Clients",
+        "cluster.deployments": "apps.cluster.config.deployments:Deployments",
+        "cluster.clients": "apps.cluster.config.deployments:Clients",
         "cluster.route_protections": "apps.cluster.config:RouteProtections",
     },
     bounded_tables={

@@ -21,9 +21,9 @@ from apps.cluster.engine.routes.values import ControlLink, ControlNetwork, Route
 from apps.cluster.engine.values import MAX_MEMBERS, Member, Pair, PathState, Snapshot, Variant
 from apps.cluster.engine.weighing import Probes, weighed_paths
 from apps.cluster.models import Cluster, ClusterMember, MemberReport, Protection
-from nfvportal.accounts.sealing import unseal
-from nfvportal.inventory.models import Interface, Link
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.inventory.models import Interface, Link
 
 # Agents report every two seconds.
 FRESH_FOR: Final = timedelta(seconds=6)

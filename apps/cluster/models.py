@@ -3,7 +3,7 @@
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 
-from nfvportal.accounts.fields import SealedJSONField
+from nfvportal.portal.accounts.fields import SealedJSONField
 
 
 class ClusterKind(models.TextChoices):

@@ -12,9 +12,9 @@ from django.utils import timezone
 from apps.cluster.mapping import host_of
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import STATES, ClusterLine, cluster_line, cluster_lines, cluster_list
-from nfvportal.accounts.access import sites_of
-from nfvportal.inventory.models import Interface, Site
 from nfvportal.plugins.overview import Cell, Chart, Metric, SearchHit, SiteSection, State, Tile
+from nfvportal.portal.accounts.access import sites_of
+from nfvportal.portal.inventory.models import Interface, Site
 
 CHART_MINUTES: Final = 60
 SECTION_ROWS: Final = 20

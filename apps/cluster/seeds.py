@@ -7,8 +7,8 @@ from django.contrib.auth.models import AnonymousUser
 from apps.cluster.models import Cluster
 from apps.cluster.services.clusters import cluster_save
 from apps.cluster.services.deployments import deployment_create
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.inventory.seeds import seed_once
+from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.seeds import seed_once
 
 # The cluster on which game days run.
 NAME: Final = "control"

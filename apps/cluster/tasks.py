@@ -12,8 +12,8 @@ from apps.cluster.services.protections import requested_protections_apply
 from apps.cluster.services.readings import clusters_read, reports_take
 from apps.cluster.services.server_reports import server_reports_store
 from apps.cluster.services.switch_reports import switch_reports_store
-from nfvportal.live.publish import publish
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.web.live.publish import publish
 
 
 @shared_task(name="cluster.read")

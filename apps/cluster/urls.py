@@ -2,7 +2,8 @@
 
 from django.urls import path
 
-from apps.cluster import deployment_views, views
+from apps.cluster import views
+from apps.cluster.views import deployments as deployment_views
 
 urlpatterns = [
     path("", views.index, name="cluster"),

@@ -11,7 +11,7 @@ from apps.mptcp.models import (
     Subscription,
     Verdict,
 )
-from nfvportal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
 
 
 @admin.register(AssociationDomain)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-from nfvportal.supervise.check import LIVE_WITHIN_S, RoundTrip, Step, poll
+from nfvportal.server.check import LIVE_WITHIN_S, RoundTrip, Step, poll
 
 
 def steps(trip: RoundTrip) -> Iterator[Step]:

@@ -12,12 +12,12 @@ from apps.mptcp.services.collectors import AUDITED, collector_set, collector_sto
 from apps.mptcp.services.sensors import sensor_change
 from apps.mptcp.services.webhooks import subscription_create, subscription_delete, subscription_update
 from apps.mptcp.specs import COLLECTOR_ROLE, SENSOR_ROLE
-from nfvportal.accounts.access import Role
-from nfvportal.accounts.sealing import unseal
-from nfvportal.config.section import Data, Section
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.validators import validate_name
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.validators import validate_name
 
 SECRET_MIN_LENGTH = 16
 

@@ -10,11 +10,11 @@ from apps.mptcp.selectors import IPFIX_PORT, SFLOW_PORT
 from apps.mptcp.services.collectors import EXPORTERS_MAX, collector_set
 from apps.mptcp.services.sensors import sensor_add
 from apps.mptcp.specs import COLLECTOR_ROLE, ENFORCER_ROLE, SENSOR_ROLE
-from nfvportal.inputs.values import split_list
-from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
-from nfvportal.inventory.models import DeviceKind
-from nfvportal.inventory.services import Actor
-from nfvportal.pages.fields import PortField
+from nfvportal.common.inputs.values import split_list
+from nfvportal.portal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
+from nfvportal.portal.inventory.models import DeviceKind
+from nfvportal.portal.inventory.services import Actor
+from nfvportal.portal.web.pages.fields import PortField
 
 INSTALL_LIBRARIES: Final = "python3 -m pip install --break-system-packages 'numpy>=2.2,<3' 'numba>=0.61,<1'"
 NOTES: Final = (

@@ -8,8 +8,8 @@ from apps.mptcp.models import Verdict
 from apps.mptcp.selectors import connection_list, subflows_find
 from apps.mptcp.services.network_blocks import network_block
 from apps.mptcp.services.verdicts import VerdictRefusedError, verdict_undo
-from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import ActionResult, Caller, StateConflictError
 
 
 def connection(caller: Caller, *, proto: int, **ends: Any) -> dict[str, Any]:

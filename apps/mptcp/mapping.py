@@ -11,7 +11,7 @@ from apps.mptcp.engine.answers.values import FlowKey, SubflowState
 from apps.mptcp.engine.answers.values import Subflow as EngineSubflow
 from apps.mptcp.engine.packets.records import address_halves, address_text
 from apps.mptcp.models import Connection, ConnectionState, Evidence, Subflow
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 WORDS_LENGTH: Final = 500
 

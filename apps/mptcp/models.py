@@ -12,7 +12,7 @@ from django.db import models
 from django.db.models.functions import Now
 
 from apps.mptcp.engine.answers.values import ChangeKind, EvidenceKind, SubflowState
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.inventory.models import Device, Site
 
 ADDRESS_LENGTH = 45
 SUBFLOW_STATES = [state.value for state in SubflowState]

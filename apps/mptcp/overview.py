@@ -12,11 +12,11 @@ from django.utils import timezone
 from apps.mptcp.mapping import flow_key, token_parse
 from apps.mptcp.models import Capture, Connection, ConnectionState, Observer, Verdict
 from apps.mptcp.selectors import connection_search, mptcp_alarm_list, sampling_devices
-from nfvportal.accounts.access import AnyUser, Role, has_role
-from nfvportal.inventory.models import Site
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import Cell, Chart, Metric, SearchHit, SiteSection, Tile
 from nfvportal.plugins.overview import State
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role
+from nfvportal.portal.inventory.models import Site
 
 # Devices report every second, and the portal stores every second report.
 REPORTS_WITHIN: Final = timedelta(seconds=15)

@@ -3,8 +3,8 @@
 from apps.mptcp.models import Sensor
 from apps.mptcp.services.sensors import sensor_ensure, sensor_set
 from apps.mptcp.specs import SENSOR_ROLE
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.seeds import seed_once
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.seeds import seed_once
 
 # TABLE: device, interface, share of the packets. All subflows of the branch's hosts pass this interface.
 SENSORS: tuple[tuple[str, str, float], ...] = (("gw-a", "lan0", 0.01),)

@@ -45,11 +45,11 @@ from apps.mptcp.models import (
     Verdict,
 )
 from apps.mptcp.specs import COLLECTOR_ROLE, SENSOR_ROLE
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import alarm_list
-from nfvportal.inventory.answers import Answer, AnswerWord
-from nfvportal.inventory.models import Device, DeviceStatus, Link, Site
-from nfvportal.inventory.standby import active_answers
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import alarm_list
+from nfvportal.portal.inventory.answers import Answer, AnswerWord
+from nfvportal.portal.inventory.models import Device, DeviceStatus, Link, Site
+from nfvportal.portal.inventory.standby import active_answers
 
 # Where samples are usually sent, and how many datagrams per second one router usually needs.
 SFLOW_PORT, IPFIX_PORT, DATAGRAM_RATE_MAX = 6343, 4739, 2000

@@ -1,4 +1,4 @@
-"""What sensors, collectors and enforcers shall do: functions of the database, see ``nfvportal/desired.py``."""
+"""What sensors, collectors and enforcers shall do: functions of the database, see ``inventory/desired.py``."""
 
 from typing import Any, Final
 
@@ -7,10 +7,10 @@ from django.db.models.functions import RowNumber
 from django.template.defaultfilters import pluralize
 
 from apps.mptcp.models import Collector, Sensor, Subflow, Verdict
-from nfvportal.desired import Spec, Words
-from nfvportal.inventory.models import Device
 from nfvportal.plugins.registry import registry
-from nfvportal.testbed.demo import is_demo, is_traffic_heavy
+from nfvportal.portal.demo.demo import is_demo, is_traffic_heavy
+from nfvportal.portal.inventory.desired import Spec, Words
+from nfvportal.portal.inventory.models import Device
 
 SENSOR_ROLE: Final = "mptcp.sensor"
 COLLECTOR_ROLE: Final = "mptcp.collector"

@@ -18,9 +18,9 @@ from apps.mptcp.services import (
     verdicts,
     webhooks,
 )
-from nfvportal.events.models import Event
-from nfvportal.plane.jit.builds import is_ready, stamp_path
-from nfvportal.workers.work import Work
+from nfvportal.datapath.plane.jit.builds import is_ready, stamp_path
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.events.models import Event
 
 
 @shared_task(name="mptcp.ingest_samples")

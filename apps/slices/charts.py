@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from apps.slices.engine.measurement import Json, Reading
-from nfvportal.inputs.values import format_rate
+from nfvportal.common.inputs.values import format_rate
 from nfvportal.plugins.overview import Chart, Metric, State, Tile
 
 

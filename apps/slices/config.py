@@ -9,10 +9,10 @@ from apps.slices.api.serializers import SliceSerializer
 from apps.slices.formats.request import request_warnings
 from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_delete, slice_save, slices_lock
-from nfvportal.accounts.access import Role
-from nfvportal.config.section import Data, Section
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.interfaces.contract import StateConflictError
 
 
 class Slices(Section):

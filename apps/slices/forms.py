@@ -7,10 +7,10 @@ from typing import Any, Final
 from django import forms
 
 from apps.slices.formats.request import FIELDS, FIXED, TEMPLATES, Json
-from nfvportal.inventory.models import Site
-from nfvportal.pages.fields import RateField
-from nfvportal.pages.form_layout import PageForm, Step
-from nfvportal.pages.json_field import StrictJSONField
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.web.pages.fields import RateField
+from nfvportal.portal.web.pages.form_layout import PageForm, Step
+from nfvportal.portal.web.pages.json_field import StrictJSONField
 
 MATCH: Final = (
     "protocol",

@@ -4,8 +4,8 @@ from apps.slices.formats.request import Json
 from apps.slices.models import Slice
 from apps.slices.services.admission import slice_named, slice_preview
 from apps.slices.services.lifecycle import slice_delete, slice_replan, slice_save, slices_lock
-from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import ActionResult, Caller, StateConflictError
 
 
 def plan(caller: Caller, *, request: Json) -> Json:

@@ -6,9 +6,9 @@ from django.urls import reverse
 
 from apps.slices.charts import rate_text
 from apps.slices.selectors import slice_list, slice_statuses
-from nfvportal.accounts.access import sites_of
-from nfvportal.inventory.models import Site
 from nfvportal.plugins.overview import Cell, Metric, SearchHit, SiteSection, Tile
+from nfvportal.portal.accounts.access import sites_of
+from nfvportal.portal.inventory.models import Site
 
 STATUS_TEXTS = {
     "missed": "off target",

@@ -2,8 +2,8 @@
 
 from apps.slices.services.admission import slice_named
 from apps.slices.services.lifecycle import slice_save
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import StateConflictError
 
 # The objectives leave room for a machine that is busy with the rest of the demo.
 VOICE = {

@@ -6,7 +6,7 @@ from django.db.models import Expression, FloatField, Func
 from apps.slices.models import Slice
 from apps.slices.services.assurance import slices_assure
 from apps.slices.services.lifecycle import slices_advance
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
 
 
 @shared_task(name="slices.advance")

@@ -14,17 +14,17 @@ from apps.slices.selectors import SliceStatus, slice_list, slice_months, slice_s
 from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_delete, slice_save
 from apps.slices.services.network import RejectedError, chain_statuses, legs_of
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.accounts.drafts import page_form
-from nfvportal.alarms.selectors import open_alarms
-from nfvportal.config.section import object_url
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.overview.site_status import site_statuses
-from nfvportal.overview.tiles import sparkline
-from nfvportal.overview.topology import Topology, topology_of
-from nfvportal.pages.listing import Column, listing_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.accounts.drafts import page_form
+from nfvportal.portal.alarms.selectors import open_alarms
+from nfvportal.portal.config.section import object_url
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.overview.site_status import site_statuses
+from nfvportal.portal.overview.tiles import sparkline
+from nfvportal.portal.overview.topology import Topology, topology_of
+from nfvportal.portal.web.pages.listing import Column, listing_of
 
 COLUMNS: Final = (
     Column("Slice", "name", lambda each: each.slice.name),

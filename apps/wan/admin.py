@@ -22,11 +22,11 @@ from apps.wan.services.pairs import (
     pair_save,
 )
 from apps.wan.services.subnets import subnets_check, with_automatic
-from nfvportal.accounts.read_only import ReadOnlyAdmin
-from nfvportal.inventory.kernel_needs import KernelWarningForm
-from nfvportal.inventory.models import Link
-from nfvportal.inventory.table_admin import TableAdmin
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.inventory.kernel_needs import KernelWarningForm
+from nfvportal.portal.inventory.models import Link
+from nfvportal.portal.inventory.tables.table_admin import TableAdmin
 
 _FIELD = re.compile(r"\w+\[(\d+)\]\.?(\w*)")
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from nfvportal.supervise.check import CheckError, RoundTrip, Step, poll
+from nfvportal.server.check import CheckError, RoundTrip, Step, poll
 
 LINKS_WITHIN_S = 120.0
 FAILOVER_WITHIN_S = 60.0

@@ -8,8 +8,8 @@ from django.urls import reverse
 from apps.wan.engine.internet_policy import FALLBACK, HEADQUARTERS, LOCAL
 from apps.wan.engine.traffic_classes import OTHER
 from apps.wan.models import Reservation, SitePair
-from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
-from nfvportal.linux.nft_interpreter import OWN_TABLES
+from nfvportal.common.checks import list_of, object_of, text_of, whole_of
+from nfvportal.datapath.linux.nft_interpreter import OWN_TABLES
 from nfvportal.plugins import Explanation, Step
 
 ROLE: Final = "wan.gateway"

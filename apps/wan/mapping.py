@@ -6,7 +6,7 @@ from apps.wan.engine.addresses import version_of
 from apps.wan.engine.map_planner import LinkWeight, Usable, plan_home, plan_map, plan_pair
 from apps.wan.engine.probe_pace import idle_interval_s
 from apps.wan.models import LinkState, SitePair, VirtualSubnet, WanLink
-from nfvportal.inventory.models import Device, Link
+from nfvportal.portal.inventory.models import Device, Link
 
 # What is worse wins where two gateways disagree.
 _RANK = {"up": 0, "pausing": 1, "lossy": 2, "unknown": 3, "hold_down": 4, "down": 5}

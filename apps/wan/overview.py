@@ -18,9 +18,9 @@ from apps.wan.selectors.history import total_throughput
 from apps.wan.selectors.link_badges import BADGES
 from apps.wan.selectors.pair_lines import rate_text
 from apps.wan.services.leases import site_lease
-from nfvportal.accounts.access import AnyUser
-from nfvportal.inventory.models import Site
 from nfvportal.plugins import Cell, Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.inventory.models import Site
 
 SECTION_ROWS: Final = 20
 SUMMARIES_WITHIN: Final = timedelta(seconds=30)

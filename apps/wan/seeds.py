@@ -7,8 +7,8 @@ from apps.wan.models.lan import LanSettings
 from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, pair_save
 from apps.wan.services.samples import partitions_make
-from nfvportal.inventory.models import Device, Link
-from nfvportal.inventory.seeds import seed_once
+from nfvportal.portal.inventory.models import Device, Link
+from nfvportal.portal.inventory.seeds import seed_once
 
 PAIR = "branch-hq"
 LINKS = ("fiber", "dsl", "lte")

@@ -32,10 +32,10 @@ from apps.wan.services.samples import (
     partitions_drop,
     partitions_make,
 )
-from nfvportal.events.bulk_reactions import is_storm
-from nfvportal.events.models import Event
-from nfvportal.jobs.turns import next_turn
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.events.bulk_reactions import is_storm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.jobs.turns import next_turn
 
 PAIRS_PER_RUN = 200
 

@@ -18,9 +18,9 @@ from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.agent.service import service_prepare
 from nfvportal.agent.standby import start_marker
 from nfvportal.agent.updates import running_archive, start_again
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.confinement import cgroup
-from nfvportal.linux.confinement.private import keep_private
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.confinement import cgroup
+from nfvportal.datapath.linux.confinement.private import keep_private
 
 
 def _options(arguments: list[str]) -> AgentOptions:

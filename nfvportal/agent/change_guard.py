@@ -10,7 +10,7 @@ from nfvportal.agent.desired import Desired
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.role_host import Applied
 from nfvportal.agent.rollback import Trial
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 

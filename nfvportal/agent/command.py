@@ -11,7 +11,7 @@ from nfvportal.agent.capture_permission import captures_set
 from nfvportal.agent.desired import DesiredStore
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import uninstall
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 def main() -> None:

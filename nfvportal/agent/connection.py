@@ -10,10 +10,10 @@ from websockets.asyncio.client import ClientConnection
 
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.telemetry import Telemetry
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.parts import PartsJoiner, patched
-from nfvportal.lib.wire import Frame
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.parts import PartsJoiner, patched
+from nfvportal.common.wire import Frame
 
 logger = logging.getLogger(__name__)
 WELCOME_WITHIN_S = 15.0

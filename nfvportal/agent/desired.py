@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from nfvportal.agent.files import read_json, replace_json
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 @dataclass(frozen=True, slots=True)

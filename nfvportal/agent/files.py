@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 from typing import Any
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 def read_json(path: Path, default: Any) -> Any:

@@ -14,12 +14,19 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal.agent.files import replace_bytes, replace_text
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.nft_batch import copy_batch
-from nfvportal.linux.nft_state import contents
-from nfvportal.linux.nftables import GUARD_CHAINS, GUARD_TABLES, NFT_TIMEOUT_S, NftTable, chain, has_table
-from nfvportal.linux.numbers import GUARD_CHECK, GUARD_WITNESS, GUARD_WITNESS_END, WITNESS_BIT
-from nfvportal.linux.repairs import record_repair
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.nft_batch import copy_batch
+from nfvportal.datapath.linux.nft_state import contents
+from nfvportal.datapath.linux.nftables import (
+    GUARD_CHAINS,
+    GUARD_TABLES,
+    NFT_TIMEOUT_S,
+    NftTable,
+    chain,
+    has_table,
+)
+from nfvportal.datapath.linux.numbers import GUARD_CHECK, GUARD_WITNESS, GUARD_WITNESS_END, WITNESS_BIT
+from nfvportal.datapath.linux.repairs import record_repair
 
 SERVICE: Final = "nfvportal-guard.service"
 # Beside the roles' state directories. It exists only where the service is installed.

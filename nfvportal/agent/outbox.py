@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from nfvportal.agent.roles import DECLARED
 from nfvportal.agent.state_changes import StateChanges
-from nfvportal.lib.wire import MAX_FRAME_BYTES, Frame
+from nfvportal.common.wire import MAX_FRAME_BYTES, Frame
 
 MAX_EVENTS = 10_000
 MAX_SAMPLES = 240

@@ -10,8 +10,8 @@ from websockets.exceptions import InvalidHandshake
 
 from nfvportal.agent.portal import Opened, Portal
 from nfvportal.agent.portal_routes import NetworkPath
-from nfvportal.lib import wire
-from nfvportal.linux.uplinks import ports
+from nfvportal.common import wire
+from nfvportal.datapath.linux.uplinks import ports
 
 CHECK_EVERY_S: Final = 1.0
 STALLED_CHECKS: Final = 5

@@ -18,10 +18,10 @@ from websockets.exceptions import InvalidHandshake
 
 from nfvportal.agent.portal_names import PortalNames
 from nfvportal.agent.portal_routes import ROUTES, NetworkPath
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import family_of
-from nfvportal.linux.uplinks import all_uplinks, ports
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import family_of
+from nfvportal.datapath.linux.uplinks import all_uplinks, ports
 from nfvportal.sdk.tls import client_context
 
 logger = logging.getLogger(__name__)

@@ -10,9 +10,9 @@ from typing import Final
 
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.portal_routes import NetworkPath, PortalRoutes
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.dns import DNS_PORT, address_query, answered_addresses
-from nfvportal.linux.uplinks import INTERNET, all_uplinks
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.dns import DNS_PORT, address_query, answered_addresses
+from nfvportal.datapath.linux.uplinks import INTERNET, all_uplinks
 
 logger = logging.getLogger(__name__)
 RESOLVE_WITHIN_S: Final = 2.0

@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Final
 
-from nfvportal.linux import netlink
-from nfvportal.linux.netlink import EXISTS, GONE, Netlink, Route, Rule, family_of
-from nfvportal.linux.numbers import PORTAL_PROTOCOL, PORTAL_RULE, PORTAL_TABLES
-from nfvportal.linux.uplinks import Uplink, find_uplink
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.netlink import EXISTS, GONE, Netlink, Route, Rule, family_of
+from nfvportal.datapath.linux.numbers import PORTAL_PROTOCOL, PORTAL_RULE, PORTAL_TABLES
+from nfvportal.datapath.linux.uplinks import Uplink, find_uplink
 
 logger = logging.getLogger(__name__)
 KEEP_S: Final = 600.0  # after the last use, so that an unstable provider does not keep changing the rules

@@ -8,8 +8,8 @@ import struct
 import time
 from typing import Protocol
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.descriptors import file_limit, is_reserved
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.descriptors import file_limit, is_reserved
 
 DSCP_CS6 = 0xC0
 PRIORITY_CONTROL = 6

@@ -8,12 +8,12 @@ from contextlib import nullcontext
 from dataclasses import asdict
 from typing import Any, Final
 
-from nfvportal.inputs.records import record
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.wire import Frame
-from nfvportal.linux.trace_records import Packet, Trace
-from nfvportal.linux.tracer import trace_exchange
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import record
+from nfvportal.common.wire import Frame
+from nfvportal.datapath.linux.trace_records import Packet, Trace
+from nfvportal.datapath.linux.tracer import trace_exchange
 
 logger = logging.getLogger(__name__)
 MAX_WAITING: Final = 16

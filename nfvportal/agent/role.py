@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, Protocol, runtime_checkable
 
 from nfvportal.agent.telemetry import Telemetry
-from nfvportal.linux.trace_records import Trace
+from nfvportal.datapath.linux.trace_records import Trace
 
 
 class RoleContext(Protocol):

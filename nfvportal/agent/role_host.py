@@ -27,8 +27,8 @@ from nfvportal.agent.role import (
 )
 from nfvportal.agent.roles import load_role
 from nfvportal.agent.telemetry import Telemetry
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.trace_records import Trace
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 RETRY_CAP_S = 30.0

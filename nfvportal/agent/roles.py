@@ -4,7 +4,7 @@ from pkgutil import resolve_name
 from typing import cast
 
 from nfvportal.agent.role import Role, RoleContext
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.discovery import device_names, manifest_of
 
 DECLARED = {name: role for app in device_names() for name, role in manifest_of(app).roles.items()}

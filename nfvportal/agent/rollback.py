@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Final, Literal
 
 from nfvportal.agent.desired import Desired
-from nfvportal.lib import wire
+from nfvportal.common import wire
 
 CUT_OFF_S: Final = 30.0
 SETTLE_S: Final = 10.0  # some effects follow the change: tunnels come up, and routes are learned

@@ -32,10 +32,10 @@ from nfvportal.agent.roles import MAKING, ROLLING_BACK
 from nfvportal.agent.service import is_restarting
 from nfvportal.agent.spool import Spool
 from nfvportal.agent.telemetry import Telemetry
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.wire import Frame
-from nfvportal.linux.capabilities import kernel_capabilities, retry_mptcp
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.wire import Frame
+from nfvportal.datapath.linux.capabilities import kernel_capabilities, retry_mptcp
 
 logger = logging.getLogger(__name__)
 RECONNECT_CAP_S = 5.0

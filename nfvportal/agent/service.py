@@ -14,9 +14,9 @@ from typing import Final
 
 from nfvportal.agent import guard
 from nfvportal.agent.files import replace_text
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.daemons import SYSTEMD
-from nfvportal.linux.numbers import INTERFACES
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.daemons import SYSTEMD
+from nfvportal.datapath.linux.numbers import INTERFACES
 
 logger = logging.getLogger(__name__)
 # A headquarters holds a socket for each link, and the TCP proxy two for each connection.

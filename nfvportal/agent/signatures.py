@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal import __version__
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import COMMAND_TIMEOUT_S, find_program
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import COMMAND_TIMEOUT_S, find_program
 
 # Beside the agent's archive. While it exists, no update is installed without a signature, even if it is empty.
 KEYS_FILE: Final = "signing_keys"

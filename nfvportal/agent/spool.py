@@ -16,8 +16,8 @@ from itertools import islice
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 KEEP_S: Final = 25 * 3600

@@ -15,8 +15,14 @@ from nfvportal.agent.role_host import HostedContext
 from nfvportal.agent.roles import KEEPING_DATA, ROLES, load_role
 from nfvportal.agent.service import Service
 from nfvportal.agent.signatures import KEYS_FILE
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.sysctls import FORWARDING, MANAGED, managed_sysctls, read_sysctl, restore_sysctls
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.sysctls import (
+    FORWARDING,
+    MANAGED,
+    managed_sysctls,
+    read_sysctl,
+    restore_sysctls,
+)
 
 RECORD: Final = "before.json"
 # What enrolment and updates put into the folder, which may hold other things too.

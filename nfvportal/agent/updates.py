@@ -19,8 +19,8 @@ from nfvportal.agent.portal import Portal
 from nfvportal.agent.portal_routes import NetworkPath
 from nfvportal.agent.service import Service
 from nfvportal.agent.signatures import KEYS_FILE, SIGNATURE_MAX_BYTES, keys_in, signature_check, version_check
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import ProgramMissingError, at_normal_priority
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import ProgramMissingError, at_normal_priority
 
 PROVE_WITHIN_S: Final = 120.0
 MAKE_WITHIN_S: Final = 150.0

@@ -1,1 +1,1 @@
-"""Pure values and maths shared by engines, agents and the portal. No Django, no sockets, no clock."""
+"""Errors, checks, readers and wire formats that agents and the portal share. No Django."""

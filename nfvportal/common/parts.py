@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.wire import Frame
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.wire import Frame
 
 Patch = dict[str, Any]
 MAX_SPEC_BYTES: Final = 8 * 1024 * 1024

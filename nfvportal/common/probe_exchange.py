@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from nfvportal.lib.link_quality import LinkQuality
-from nfvportal.lib.probe_codec import (
+from nfvportal.common.link_quality import LinkQuality
+from nfvportal.common.probe_codec import (
     HEADER_BYTES,
     PROBE_BYTES,
     SIZES,

@@ -9,8 +9,8 @@ import math
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from nfvportal.lib.checks import flag_of, list_of, object_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import flag_of, list_of, object_of
+from nfvportal.common.errors import InvalidInputError
 
 PROTOCOL: Final = 2
 # Agents of the version before go on working; what they cannot do is said on their device's page.
@@ -117,9 +117,9 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     "refused": {"code": _text(32), "reason": _text(2000)},
     # Without a spec the role is withdrawn: the agent undoes what it made.
     "desired": {"role": _text(64), "revision": _count, "spec": _object_or_null},
-    # A desired state that is larger than a frame: its JSON text in parts, see nfvportal.lib.parts.
+    # A desired state that is larger than a frame: its JSON text in parts, see nfvportal.common.parts.
     "desired_part": {"index": _count, "count": _count, "text": _text(MAX_FRAME_BYTES)},
-    # The difference from the role's previous desired state on this connection; see nfvportal.lib.parts.
+    # The difference from the role's previous desired state on this connection; see nfvportal.common.parts.
     "desired_patch": {"role": _text(64), "revision": _count, "patch": object_of},
     "applied": {"role": _text(64), "revision": _count, "ok": flag_of, "error": _text_or_null},
     "event": {

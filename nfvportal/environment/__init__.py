@@ -1,1 +1,1 @@
-"""Settings, the enabled Django apps, and where this installation lives."""
+"""Reads the settings, and finds the data directory of the portal's host."""

@@ -12,14 +12,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from nfvportal.conf.setting_checks import CHECKS, Check
-from nfvportal.inputs.text import read_bytes
-from nfvportal.inputs.values import parse_flag, parse_number, parse_whole
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.supervise.paths import Paths
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import read_bytes
+from nfvportal.common.inputs.values import parse_flag, parse_number, parse_whole
+from nfvportal.environment.paths import Paths
+from nfvportal.environment.setting_checks import CHECKS, Check
 
 if TYPE_CHECKING:
-    from nfvportal.inputs.documents import Document
+    from nfvportal.common.inputs.documents import Document
 
 T = TypeVar("T")
 
@@ -53,7 +53,9 @@ def _read_settings(path: Path) -> tuple["Document | None", dict[str, str]]:
     """Return a ``settings.json``, and each key as it is written by its lower-case form."""
     if not os.path.lexists(path):  # also for users who cannot enter a server's data directory
         return None, {}
-    from nfvportal.inputs.documents import read_document  # slow to import, and many processes have no file
+    from nfvportal.common.inputs.documents import (
+        read_document,
+    )  # slow to import, and many processes have no file
 
     keys: dict[str, str] = {}
     try:

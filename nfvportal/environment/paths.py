@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from nfvportal.conf.layout import default_state_dir
+from nfvportal.common.layout import default_state_dir
 
 # A Unix socket's path may hold 107 bytes; the longest name we put behind the run directory is 20.
 RUN_DIR_MAX_BYTES = 70

@@ -8,8 +8,8 @@ from ipaddress import ip_network
 from typing import Final
 from urllib.parse import urlsplit
 
-from nfvportal.inputs.values import parse_choice, parse_port, quoted, split_list
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_choice, parse_port, quoted, split_list
 
 _ROLES: Final = ("viewer", "operator", "admin")
 _FERNET_KEY_BYTES: Final = 32

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.demo_wiring import with_demo_wiring
 from nfvportal.lab.isolation import EXIT_FORBIDDEN, IsolationForbidden, probe_isolation, run_isolated
@@ -13,7 +14,6 @@ from nfvportal.lab.node_processes import AgentSettings
 from nfvportal.lab.process import LabSettings, is_socket_answered, run_lab
 from nfvportal.lab.programs import fresh_data
 from nfvportal.lab.topology import list_topologies, load_topology
-from nfvportal.lib.errors import InvalidInputError
 
 EXIT_USAGE = 2
 

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count
 
+from nfvportal.datapath.linux.commands import CommandError, run_command
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, offloads_off, write_sysctls
 from nfvportal.lab.nftables import Nftables, open_nftables
 from nfvportal.lab.topology import FORWARDING_KINDS, Link, LinkEnd, Node, Topology
-from nfvportal.linux.commands import CommandError, run_command
-from nfvportal.linux.syscalls import inside_network, new_network, offloads_off, write_sysctls
 
 _EVERY_NODE = {
     # Addresses of several subnets share one interface and answers may leave by another link than they came.

@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+from nfvportal.common.checks import choice_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.bring_up import Network
 from nfvportal.lab.faults import parse_fault
 from nfvportal.lab.links import Links
@@ -15,8 +17,6 @@ from nfvportal.lab.node_processes import ProcessKeeper, exec_in_node
 from nfvportal.lab.programs import MISSING
 from nfvportal.lab.self_test import SelfTest, run_self_test
 from nfvportal.lab.topology import Node
-from nfvportal.lib.checks import choice_of
-from nfvportal.lib.errors import InvalidInputError
 
 REQUEST_MAX_BYTES = 65_536
 ARGUMENTS_MAX = 256

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
+from nfvportal.common.checks import choice_of, number_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.topology import LinkShape
-from nfvportal.lib.checks import choice_of, number_of
-from nfvportal.lib.errors import InvalidInputError
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.common.layout import IMPORT_ROOT
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.isolation import EXIT_FORBIDDEN
 

@@ -18,9 +18,9 @@ free ones, one of the two lanes, or those that fly.
 from ctypes import Structure, c_double, c_int64
 from typing import Any, Final
 
+from nfvportal.datapath.plane.jit.kernels import inlined
 from nfvportal.lab.topology import LinkShape
 from nfvportal.lab.traces import FRAME_BYTES
-from nfvportal.plane.jit.kernels import inlined
 
 NEVER_S: Final = float("inf")
 NONE: Final = -1

@@ -7,6 +7,9 @@ import socket
 from itertools import combinations
 from typing import Any
 
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.plane.jit.builds import is_ready
+from nfvportal.datapath.plane.jit.kernels import kernel_of
 from nfvportal.lab.breakable import Breakable
 from nfvportal.lab.bring_up import Network
 from nfvportal.lab.faults import Fault
@@ -14,9 +17,6 @@ from nfvportal.lab.relay import ORDER_MAX_BYTES, start_relay
 from nfvportal.lab.relay_loop import move_frames
 from nfvportal.lab.topology import Link
 from nfvportal.lab.wires import FrameRules, Pair, Wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.jit.builds import is_ready
-from nfvportal.plane.jit.kernels import kernel_of
 
 ANSWER_TIMEOUT_S = 2.0
 KERNEL_SET = "nfvportal.lab.warming"

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.common.layout import IMPORT_ROOT
+from nfvportal.datapath.linux.syscalls import die_with_parent, enter_network
 from nfvportal.lab.topology import Node
-from nfvportal.linux.syscalls import die_with_parent, enter_network
 
 OUTPUT_MAX_BYTES = 1_048_576
 BACKOFF_FIRST_S = 0.2

@@ -10,6 +10,7 @@ import time
 from dataclasses import dataclass
 from pathlib import Path
 
+from nfvportal.datapath.linux.syscalls import schedule_realtime
 from nfvportal.lab.bring_up import BringUpError, Network, bring_up
 from nfvportal.lab.control import Control
 from nfvportal.lab.links import Links
@@ -17,7 +18,6 @@ from nfvportal.lab.node_processes import AgentSettings, ProcessKeeper
 from nfvportal.lab.programs import MISSING, program_argv
 from nfvportal.lab.self_test import run_self_test
 from nfvportal.lab.topology import Topology
-from nfvportal.linux.syscalls import schedule_realtime
 from nfvportal.plugins.registry import registry
 
 # The last answer ("stopping") gets this long to leave before the process ends.

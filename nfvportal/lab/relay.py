@@ -19,14 +19,19 @@ from collections.abc import Callable
 from typing import Any, Final
 from zlib import crc32
 
+from nfvportal.datapath.linux.syscalls import (
+    die_with_parent,
+    schedule_realtime,
+    set_interface_up,
+    wait_precisely,
+)
+from nfvportal.datapath.plane.jit.kernels import kernel_of
 from nfvportal.lab import relay_loop
 from nfvportal.lab.bring_up import LinkPorts
 from nfvportal.lab.faults import Fault, blocked_directions, shape_under_fault
 from nfvportal.lab.link_model import COUNTERS, Direction, Slot, open_direction, reshape
 from nfvportal.lab.relay_loop import FRAME_MAX_BYTES, new_exchange
 from nfvportal.lab.topology import LinkShape
-from nfvportal.linux.syscalls import die_with_parent, schedule_realtime, set_interface_up, wait_precisely
-from nfvportal.plane.jit.kernels import kernel_of
 
 Loop = Callable[..., int]
 ORDER_MAX_BYTES: Final = 4_096

@@ -12,6 +12,8 @@ from select import POLLIN
 from socket import MSG_DONTWAIT
 from typing import Any, Final
 
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.system_calls import clock_gettime, ppoll, recvmsg, send
 from nfvportal.lab.link_model import (
     NEVER_S,
     NONE,
@@ -23,8 +25,6 @@ from nfvportal.lab.link_model import (
     put_free,
     take_free,
 )
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.system_calls import clock_gettime, ppoll, recvmsg, send
 
 # Frames taken from one side before the other gets its turn: 64 full frames are 15 ms of a 50 Mbit/s link.
 BATCH_FRAMES: Final = 64

@@ -6,8 +6,8 @@ import time
 from dataclasses import dataclass
 from typing import Any
 
+from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.lab.bring_up import Network
-from nfvportal.linux.syscalls import inside_network
 
 PORT = 47_999
 RESEND_S = 0.1

@@ -7,9 +7,9 @@ from ipaddress import IPv4Interface, ip_interface, ip_network
 from pathlib import Path
 from typing import Any, Literal, cast
 
+from nfvportal.common.checks import choice_of, fields_of, flag_of, list_of, number_of, text_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.traces import mean_rate_bps, read_trace
-from nfvportal.lib.checks import choice_of, fields_of, flag_of, list_of, number_of, text_of
-from nfvportal.lib.errors import InvalidInputError
 
 TOPOLOGIES = Path(__file__).parent / "topologies"
 # What a portal with a lab starts by default; ``testbed/demo.py`` describes what it adds to its parts.

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from nfvportal.inputs.documents import (
+from nfvportal.common.inputs.documents import (
     Converter,
     Document,
     flag_or_text,
@@ -11,7 +11,7 @@ from nfvportal.inputs.documents import (
     plain_value,
     read_document,
 )
-from nfvportal.inputs.values import parse_mac, parse_rate
+from nfvportal.common.inputs.values import parse_mac, parse_rate
 
 
 def _rate_bps(text: str) -> Any:

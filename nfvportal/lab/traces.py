@@ -4,8 +4,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
-from nfvportal.lib.checks import text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import text_of
+from nfvportal.common.errors import InvalidInputError
 
 # The 1500 bytes that a recording counts, and the Ethernet header.
 FRAME_BYTES: Final = 1_514

@@ -1,7 +1,7 @@
 """The kernel set of emulated links."""
 
+from nfvportal.datapath.plane.jit.kernels import build
 from nfvportal.lab import relay_loop
-from nfvportal.plane.jit.kernels import build
 
 PARTS = (relay_loop,)
 

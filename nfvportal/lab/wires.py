@@ -8,13 +8,13 @@ import time
 from collections.abc import Mapping
 from ipaddress import ip_interface
 
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.syscalls import set_interface_up
 from nfvportal.lab.breakable import Breakable
 from nfvportal.lab.bring_up import LinkPorts
 from nfvportal.lab.faults import Fault, blocked_directions
 from nfvportal.lab.nftables import Nftables
 from nfvportal.lab.topology import Node
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.syscalls import set_interface_up
 
 # Loss is drawn by the kernel from whole numbers below this.
 LOSS_STEPS = 1_000_000

@@ -3,7 +3,7 @@
 Nothing in this package imports Django, so agents read the same manifests as the portal. See ``docs/plugins.md``.
 """
 
-from nfvportal.linux.allocation import KernelNumbers
+from nfvportal.datapath.linux.allocation import KernelNumbers
 from nfvportal.plugins.explain import Explanation, Inspection, Step
 from nfvportal.plugins.kernel_numbers import numbers_of
 from nfvportal.plugins.manifest import (

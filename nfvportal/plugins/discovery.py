@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import cache
 from typing import Final
 
-from nfvportal.conf.layout import IMPORT_ROOT, IS_CHECKOUT
+from nfvportal.common.layout import IMPORT_ROOT, IS_CHECKOUT
 from nfvportal.plugins.manifest import AppManifest
 
 GROUP: Final = "nfvportal.apps"
@@ -28,7 +28,7 @@ def enabled_names() -> tuple[str, ...]:
     """Return the apps that the setting ``NFV_APPS`` lists; on a device, those in the agent's archive."""
     if bundled := _bundled():
         return tuple(bundled)
-    from nfvportal.conf.configuration import setting  # not part of an agent's archive
+    from nfvportal.environment.configuration import setting  # not part of an agent's archive
 
     listed = setting("NFV_APPS").replace(",", " ").lower().split()
     return tuple(dict.fromkeys(listed)) or DEFAULT_APPS

@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from nfvportal.lib.checks import choice_of
-from nfvportal.linux.trace_records import Packet, Trace
+from nfvportal.common.checks import choice_of
+from nfvportal.datapath.linux.trace_records import Packet, Trace
 
 STAGES: Final = ("arrival", "policy", "inspection", "classification", "steering", "translation", "queueing")
 STEP_VERDICTS: Final = ("pass", "drop", "depends")

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable
 
-from nfvportal.linux.allocation import Allocation, AllocationError
-from nfvportal.linux.numbers import BUILT_IN
+from nfvportal.datapath.linux.allocation import Allocation, AllocationError
+from nfvportal.datapath.linux.numbers import BUILT_IN
 from nfvportal.plugins.discovery import AppError, device_names, manifest_of
 from nfvportal.plugins.manifest import AppManifest
 

@@ -10,7 +10,7 @@ from enum import StrEnum
 from math import inf
 from typing import Any, Final, Literal
 
-from nfvportal.linux.allocation import KernelNumbers
+from nfvportal.datapath.linux.allocation import KernelNumbers
 from nfvportal.plugins.schema import Fields
 
 AlarmSeverity = Literal["warning", "critical"]
@@ -68,7 +68,8 @@ class AgentRole:
         spec: ``(device) -> dict | None``, the desired state; ``None`` withdraws the role. It only reads, and raises
             ``InvalidInputError`` when the database is incomplete, which leaves the previous spec in force. Code that
             changes the rows it reads calls ``devices_mark`` in the same transaction.
-        summary: ``(device, spec) -> str`` for the device's page, or ``nfvportal.desired.Words`` to add links.
+        summary: ``(device, spec) -> str`` for the device's page, or
+            ``nfvportal.portal.inventory.desired.Words`` to add links.
         bulk_spec: ``(devices) -> list of specs``, for a role that hundreds of devices have.
         samples_task: the Celery task that receives the role's samples as ``device_id`` and ``columns``.
         has_urgent_samples: whether samples take the control queue, so that bulk telemetry cannot delay them.
@@ -325,7 +326,7 @@ class CsvTable:
 
     serializer: str
     rows: str
-    save: str = "nfvportal.inventory.services:fields_save"
+    save: str = "nfvportal.portal.inventory.services:fields_save"
     key: tuple[str, ...] = ("name",)
 
 
@@ -378,7 +379,7 @@ class Demo:
     Args:
         setup: ``() -> bool``, called after the demo seeds and then every few seconds until it has returned true once.
         traffic_roles: agent roles whose senders run at full rate while a browser follows one of the app's topics.
-            Their spec functions read ``nfvportal.testbed.demo.is_traffic_heavy``. Unknown roles are ignored.
+            Their spec functions read ``nfvportal.portal.demo.demo.is_traffic_heavy``. Unknown roles are ignored.
     """
 
     setup: str = ""

@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from typing import Final, TypeVar
 
-from nfvportal.linux.capabilities import CAPABILITIES
+from nfvportal.datapath.linux.capabilities import CAPABILITIES
 from nfvportal.manifest import MANIFEST
 from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, enabled_names, manifest_of
 from nfvportal.plugins.kernel_numbers import allocate_all
 from nfvportal.plugins.manifest import AppManifest
-from nfvportal.workers.queues import QUEUES
+from nfvportal.plugins.queues import QUEUES
 
 T = TypeVar("T")
 MAX_NAME_LENGTH: Final = 64

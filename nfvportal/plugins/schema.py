@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Final, Literal, get_args
 
-from nfvportal.lib import checks
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common import checks
+from nfvportal.common.errors import InvalidInputError
 
 FieldType = Literal["string", "integer", "number", "boolean", "address", "object"]
 _MAX_INTEGER: Final = 2**63 - 1

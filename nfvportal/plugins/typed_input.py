@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from nfvportal.inputs.documents import plain_value
-from nfvportal.inputs.quantities import parse_quantity
-from nfvportal.inputs.values import parse_choice, parse_flag
+from nfvportal.common.inputs.documents import plain_value
+from nfvportal.common.inputs.quantities import parse_quantity
+from nfvportal.common.inputs.values import parse_choice, parse_flag
 from nfvportal.plugins.schema import Field, Fields
 
 

@@ -13,8 +13,8 @@ from enum import Enum
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Any, ClassVar, Final, Literal, NamedTuple
 
-from nfvportal.lib.checks import choice_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, text_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, Schema, checked_params, declares_release, store_names
 from nfvportal.sdk.nf_state import State
 from nfvportal.sdk.store.contract import KEY_MAX

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from nfvportal.lib.checks import (
+from nfvportal.common.checks import (
     choice_of,
     fields_of,
     flag_of,
@@ -21,7 +21,7 @@ from nfvportal.lib.checks import (
     text_of,
     whole_of,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 Schema = Mapping[str, Any]
 

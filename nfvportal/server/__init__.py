@@ -1,1 +1,1 @@
-"""Starting and watching the processes of a development or test portal."""
+"""Commands on the portal's host: start, install, back up and measure."""

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class SuperviseConfig(AppConfig):
     """Holds ``manage.py up``; no tables."""
 
-    name = "nfvportal.supervise"
+    name = "nfvportal.server"
     label = "supervise"

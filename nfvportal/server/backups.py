@@ -9,10 +9,10 @@ import tarfile
 import tempfile
 from typing import IO, Final
 
+from nfvportal.environment.paths import Paths
 from nfvportal.plugins.registry import registry
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres_clients import Client, client_for
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.postgres_clients import Client, client_for
 
 KEYS: Final = "secrets.json"
 DATABASE: Final = "database.sql"

@@ -1,6 +1,6 @@
 """One scripted round trip through a running portal, as an operator and a program would do it.
 
-``python -m nfvportal.supervise.check --url http://localhost:8000/``; the password of admin comes in
+``python -m nfvportal.server.check --url http://localhost:8000/``; the password of admin comes in
 ``NFV_CHECK_PASSWORD``. Exit code 0 when every step worked; otherwise the step that did not is named.
 """
 
@@ -21,9 +21,9 @@ from typing import Any
 
 from websockets.sync.client import ClientConnection, connect
 
-from nfvportal.conf.configuration import setting
+from nfvportal.datapath.plane.jit.progress import progress_of
+from nfvportal.environment.configuration import setting
 from nfvportal.lab.topology import DEMO
-from nfvportal.plane.jit.progress import progress_of
 from nfvportal.plugins.registry import registry
 from nfvportal.sdk.tls import client_context
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from nfvportal.supervise.tether import tether
+from nfvportal.server.tether import tether
 
 LOG_TAIL_LINES = 15
 RESTART_DELAY_MIN_S = 0.2

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from setproctitle import setproctitle
 
-from nfvportal.supervise.tether import tether
+from nfvportal.server.tether import tether
 
 LOADED = (
     "nfvportal.asgi", "nfvportal.urls", "uvicorn.main", "celery.bin.celery", "celery.worker.worker",

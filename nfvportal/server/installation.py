@@ -13,10 +13,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from nfvportal.conf.layout import IMPORT_ROOT, SERVER_STATE_DIR
-from nfvportal.supervise.children import ProcessSpec
-from nfvportal.supervise.processes import beat_spec, worker_specs
-from nfvportal.workers.queues import PREFERRED
+from nfvportal.common.layout import IMPORT_ROOT, SERVER_STATE_DIR
+from nfvportal.plugins.queues import PREFERRED
+from nfvportal.server.children import ProcessSpec
+from nfvportal.server.processes import beat_spec, worker_specs
 
 USER = "nfvportal"
 UNITS = Path("/etc/systemd/system")
@@ -60,7 +60,7 @@ def files_of(server: Server) -> dict[Path, str]:
         UNITS / "nfvportal-web@.service": _service(
             server,
             "nfvportal: pages, REST and websockets",
-            [server.python, "-m", "nfvportal.supervise.web", "--port", "%i"],
+            [server.python, "-m", "nfvportal.server.web", "--port", "%i"],
             WEB_STOPS_WITHIN_S,
         ),
         **{UNITS / f"nfvportal-{spec.name}.service": _service_of(server, spec) for spec in specs},

@@ -5,8 +5,8 @@ import json
 import os
 import secrets
 
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.paths import Paths
+from nfvportal.environment.paths import Paths
+from nfvportal.server.errors import SuperviseError
 
 
 def keys_ensure(paths: Paths) -> dict[str, str]:

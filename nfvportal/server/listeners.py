@@ -6,7 +6,7 @@ import os
 import socket
 from pathlib import Path
 
-from nfvportal.supervise.errors import SuperviseError
+from nfvportal.server.errors import SuperviseError
 
 BACKLOG = 2048
 

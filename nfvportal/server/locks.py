@@ -5,8 +5,8 @@ import os
 import time
 from pathlib import Path
 
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.paths import Paths
+from nfvportal.environment.paths import Paths
+from nfvportal.server.errors import SuperviseError
 
 
 def process_is_alive(pid: int) -> bool:

@@ -9,8 +9,8 @@ from django.db import connection
 from django.db.migrations import Migration
 from django.db.migrations.executor import MigrationExecutor
 
-from nfvportal.inventory.desired_states import reconciling_paused
-from nfvportal.supervise.progress import Progress
+from nfvportal.portal.inventory.desired_states import reconciling_paused
+from nfvportal.server.progress import Progress
 
 
 class _Migrate(migrate.Command):

@@ -10,16 +10,16 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from nfvportal import __version__
-from nfvportal.conf.layout import COMMAND, IMPORT_ROOT
+from nfvportal.common.layout import COMMAND, IMPORT_ROOT
+from nfvportal.environment.paths import Paths
 from nfvportal.plugins.registry import registry
-from nfvportal.supervise.children import Child
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.keys import keys_ensure
-from nfvportal.supervise.listeners import local_addresses, tcp_listen, unix_listen
-from nfvportal.supervise.locks import supervisor_lock
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import Postgres, postgres_plan
-from nfvportal.supervise.processes import (
+from nfvportal.server.children import Child
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.keys import keys_ensure
+from nfvportal.server.listeners import local_addresses, tcp_listen, unix_listen
+from nfvportal.server.locks import supervisor_lock
+from nfvportal.server.postgres import Postgres, postgres_plan
+from nfvportal.server.processes import (
     beat_spec,
     lab_spec,
     postgres_spec,
@@ -27,8 +27,8 @@ from nfvportal.supervise.processes import (
     web_spec,
     worker_specs,
 )
-from nfvportal.supervise.supervisor import Supervisor
-from nfvportal.supervise.valkey import valkey_find
+from nfvportal.server.supervisor import Supervisor
+from nfvportal.server.valkey import valkey_find
 
 LOOPBACK_HOSTS = {"127.0.0.1", "0.0.0.0", "::", "::1"}
 
@@ -155,7 +155,7 @@ class Portal:
         try:
             # One process loads the portal while the servers start, for all; web and beat wait for the gate.
             demo = ["--demo"] if self.options.demo else []
-            command = [sys.executable, "-m", "nfvportal.supervise.prepare", "--progress", *demo]
+            command = [sys.executable, "-m", "nfvportal.server.prepare", "--progress", *demo]
             fds = tuple(listening.fileno() for listening in self._sockets)
             web = web_spec(env, IMPORT_ROOT, fds, gate_reader, self.paths.web_socket)
             specs = [web, *worker_specs(env, IMPORT_ROOT), beat_spec(env, IMPORT_ROOT, gate_reader)]
@@ -233,7 +233,7 @@ class Portal:
         if not password:
             raise SuperviseError("This portal already has an administrator. Set NFV_CHECK_PASSWORD.")
         self.say(f"Checking the core and these apps (NFV_APPS): {', '.join(registry().apps) or 'none'}")
-        command = [sys.executable, "-m", "nfvportal.supervise.check", "--url", self.url]
+        command = [sys.executable, "-m", "nfvportal.server.check", "--url", self.url]
         if self.options.demo and self.paths.lab_socket.exists():
             command.append("--lab")
         env = {**self._env, "NFV_CHECK_PASSWORD": password}

@@ -21,9 +21,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.leftovers import wait_until_left
-from nfvportal.supervise.paths import Paths
+from nfvportal.environment.paths import Paths
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.leftovers import wait_until_left
 
 NOBODY_ID = 65534
 MAJOR_MIN = 14
@@ -293,7 +293,7 @@ def wait_for_url(url: str, within_s: float) -> None:
     """
     import psycopg2  # see is_ready
 
-    from nfvportal.servers.database.pooling import SharedSessionError, session_check
+    from nfvportal.portal.runtime.servers.database.pooling import SharedSessionError, session_check
 
     deadline_s = time.monotonic() + within_s
     while True:

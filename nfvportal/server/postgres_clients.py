@@ -15,9 +15,9 @@ from pathlib import Path
 import psycopg2
 from psycopg2.extensions import make_dsn, parse_dsn
 
-from nfvportal.servers.database.pooling import session_check
-from nfvportal.supervise import postgres
-from nfvportal.supervise.errors import SuperviseError
+from nfvportal.portal.runtime.servers.database.pooling import session_check
+from nfvportal.server import postgres
+from nfvportal.server.errors import SuperviseError
 
 
 @dataclass(frozen=True, slots=True)

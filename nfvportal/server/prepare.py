@@ -1,6 +1,6 @@
 """Prepare the database of a portal: migrations, first administrator, demo inventory.
 
-``python -m nfvportal.supervise.prepare`` loads Django while the servers start, waits for them, and says as one JSON
+``python -m nfvportal.server.prepare`` loads Django while the servers start, waits for them, and says as one JSON
 object on its standard output what it did: ``{"password": "..." | null, "steps": [[name, seconds], ...]}``. With
 ``--copies`` a line before it tells the process ids of the copies that it made of itself (``copies.py``). With
 ``--progress`` lines of text for the terminal come before the report, which is always the last line.
@@ -18,9 +18,9 @@ from pkgutil import resolve_name
 from typing import Any
 
 from nfvportal.plugins.registry import registry
-from nfvportal.supervise.copies import copies_make, portal_load, specs_read
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.progress import Progress
+from nfvportal.server.copies import copies_make, portal_load, specs_read
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.progress import Progress
 
 ADMIN_NAME = "admin"
 SERVERS_WITHIN_S = 180
@@ -51,8 +51,8 @@ def admin_ensure(unseen: Path) -> str | None:
 
 def migrate(progress: Progress) -> None:
     """Bring the tables up to date, and the rows that come with the product."""
-    from nfvportal.servers.keys import server_register
-    from nfvportal.supervise.migrating import migrations_apply
+    from nfvportal.portal.runtime.servers.keys import server_register
+    from nfvportal.server.migrating import migrations_apply
 
     server_register()  # a server with the wrong keys must not migrate
     migrations_apply(progress)
@@ -70,7 +70,7 @@ def seed() -> None:
 
 def reconcile() -> None:
     """Compute every device's desired state with this version, before its web processes accept an agent."""
-    from nfvportal.inventory.desired_states import devices_reconcile
+    from nfvportal.portal.inventory.desired_states import devices_reconcile
 
     devices_reconcile()
 
@@ -79,7 +79,7 @@ def wait_for_servers() -> None:
     """Wait until the database and Valkey of the settings answer."""
     from django.conf import settings
 
-    from nfvportal.supervise import postgres, valkey
+    from nfvportal.server import postgres, valkey
 
     postgres.wait_for_url(settings.DATABASE_URL, SERVERS_WITHIN_S)
     valkey.wait_for_url(settings.VALKEY_URL, SERVERS_WITHIN_S)
@@ -122,8 +122,8 @@ def main() -> None:
         copies_make(options.copies, report_fd)
     from django.conf import settings
 
-    from nfvportal.servers.keys import KeyMismatchError
-    from nfvportal.servers.start import preparing_alone
+    from nfvportal.portal.runtime.servers.keys import KeyMismatchError
+    from nfvportal.portal.runtime.servers.start import preparing_alone
 
     report: dict[str, Any] = {"password": None, "steps": []}
 

@@ -8,11 +8,11 @@ import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from nfvportal.supervise.children import Child, ProcessSpec
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import Postgres
-from nfvportal.supervise.valkey import valkey_answers, valkey_argv
-from nfvportal.workers.queues import QUEUES, THREADED, WORKERS
+from nfvportal.environment.paths import Paths
+from nfvportal.plugins.queues import QUEUES, THREADED, WORKERS
+from nfvportal.server.children import Child, ProcessSpec
+from nfvportal.server.postgres import Postgres
+from nfvportal.server.valkey import valkey_answers, valkey_argv
 
 LAB_NOT_POSSIBLE = 78
 HTTP_TIMEOUT_S = 5
@@ -58,7 +58,7 @@ def web_spec(
     listening = [word for fd in fds for word in ("--fd", str(fd))]
     return ProcessSpec(
         name="web",
-        argv=(sys.executable, "-m", "nfvportal.supervise.web", *listening, "--gate-fd", str(gate_fd)),
+        argv=(sys.executable, "-m", "nfvportal.server.web", *listening, "--gate-fd", str(gate_fd)),
         env=env,
         # First its own word: its sockets are open from the beginning, asking too early would wait.
         is_ready=lambda child: "web ready" in child.said() and web_lives(socket_path),

@@ -7,16 +7,16 @@ from django.db.migrations.exceptions import IrreversibleError
 from django.db.migrations.executor import MigrationExecutor
 from django.db.models import Q
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.services import audit_record
-from nfvportal.automation.models import Match, Rule
-from nfvportal.automation.services import rule_delete
-from nfvportal.config.models import ChangeRecord
-from nfvportal.config.section import SystemActor
-from nfvportal.inventory.models import Device, SeedRecord
-from nfvportal.notices.models import Recipient, Silence
 from nfvportal.plugins import AppManifest
-from nfvportal.supervise.errors import SuperviseError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.automation.models import Match, Rule
+from nfvportal.portal.automation.services import rule_delete
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.section import SystemActor
+from nfvportal.portal.inventory.models import Device, SeedRecord
+from nfvportal.portal.notices.models import Recipient, Silence
+from nfvportal.server.errors import SuperviseError
 
 
 @transaction.atomic

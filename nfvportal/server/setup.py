@@ -491,9 +491,9 @@ def lock_make() -> None:
 def clean() -> None:
     """Remove what our commands made, unless a portal runs here."""
     sys.path.insert(0, str(CHECKOUT))
-    from nfvportal.supervise.locks import supervisor_pid  # the path is set just above
-    from nfvportal.supervise.paths import Paths
-    from nfvportal.supervise.postgres import fallback_folder
+    from nfvportal.environment.paths import Paths
+    from nfvportal.server.locks import supervisor_pid  # the path is set just above
+    from nfvportal.server.postgres import fallback_folder
 
     paths = Paths.from_env({})
     if pid := supervisor_pid(paths):

@@ -14,10 +14,10 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from types import FrameType, TracebackType
 
-from nfvportal.supervise import janitor
-from nfvportal.supervise.children import LOG_TAIL_LINES, Child, ProcessSpec
-from nfvportal.supervise.errors import StopRequested, SuperviseError
-from nfvportal.supervise.tether import adopt_orphans, tether
+from nfvportal.server import janitor
+from nfvportal.server.children import LOG_TAIL_LINES, Child, ProcessSpec
+from nfvportal.server.errors import StopRequested, SuperviseError
+from nfvportal.server.tether import adopt_orphans, tether
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 LOG_SIZE_MAX_BYTES = 20_000_000

@@ -1,4 +1,4 @@
-"""The web process: uvicorn on the sockets that the supervisor opened. ``python -m nfvportal.supervise.web``.
+"""The web process: uvicorn on the sockets that the supervisor opened. ``python -m nfvportal.server.web``.
 
 The supervisor keeps the sockets open while this process restarts: connections wait instead of being refused, and no
 other program can take the port in between.
@@ -16,8 +16,8 @@ from importlib import import_module
 
 import uvicorn
 
-from nfvportal.supervise.listeners import tcp_listen
-from nfvportal.supervise.websocket_protocol import SharedFrameProtocol
+from nfvportal.server.listeners import tcp_listen
+from nfvportal.server.websocket_protocol import SharedFrameProtocol
 
 # Larger than the agent protocol's largest frame, so that an oversized one is refused with a reason, not a reset.
 WEBSOCKET_MAX_BYTES = 1 << 20
@@ -107,8 +107,8 @@ def main() -> None:
     if options.gate_fd is not None:
         with os.fdopen(options.gate_fd, "rb") as gate:
             gate.read()
-    import_module("nfvportal.servers.start").keys_guard(can_wait=False)
-    metrics = import_module("nfvportal.health.shared_metrics")
+    import_module("nfvportal.portal.runtime.servers.start").keys_guard(can_wait=False)
+    metrics = import_module("nfvportal.portal.runtime.health.shared_metrics")
     metrics.metrics_push_start()
     sockets = [socket.socket(fileno=fd) for fd in options.fd]
     if options.port is not None:

@@ -1,5 +1,5 @@
 // Filter, sort and page a table whose rows are in the browser. The choices are kept in the URL, so a view can be linked.
-// A heading with data-sort="NAME" becomes a sort button. For rows that the server renders, see nfvportal/pages/listing.py.
+// A heading with data-sort="NAME" becomes a sort button. For rows that the server renders, see nfvportal/portal/web/pages/listing.py.
 
 import { find, findAll, make, setText } from "./dom.js";
 

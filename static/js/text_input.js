@@ -1,4 +1,4 @@
-// Reads files and JSON in the browser by the rules of the server's readers (nfvportal/inputs).
+// Reads files and JSON in the browser by the rules of the server's readers (nfvportal/common/inputs).
 
 /** The text of a UTF-8, UTF-16 or Windows-1252 file. Throws an Error that names the cause for any other file. */
 export async function fileText(file, maxBytes) {

@@ -12,8 +12,8 @@ from pathlib import Path
 from shutil import rmtree
 from unittest.mock import patch
 
-from nfvportal.linux.daemons import process_end
-from nfvportal.plane.jit.directory import cache_directory
+from nfvportal.datapath.linux.daemons import process_end
+from nfvportal.datapath.plane.jit.directory import cache_directory
 from tests.bed.network import (
     PORTAL_ADDRESS,
     inside,

@@ -4,7 +4,7 @@ import json
 from collections import Counter
 from typing import Any
 
-from nfvportal.supervise.check import CheckError
+from nfvportal.server.check import CheckError
 from tests.bed.portal import WholePortal
 from tests.support.waiting import wait_until
 

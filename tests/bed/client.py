@@ -7,7 +7,7 @@ import re
 from typing import Any
 from urllib.parse import urlencode
 
-from nfvportal.supervise.check import Browser, RoundTrip
+from nfvportal.server.check import Browser, RoundTrip
 from tests.support.waiting import wait_until
 
 ENDED = ("succeeded", "failed", "cancelled")

@@ -15,9 +15,15 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from nfvportal.datapath.linux.syscalls import (
+    CLONE_NEWNS,
+    inside_network,
+    make_mounts_private,
+    new_network,
+    unshare,
+)
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.linux.syscalls import CLONE_NEWNS, inside_network, make_mounts_private, new_network, unshare
 from tests.bed.processes import run
 
 CLONE_FS: Final = 0x200

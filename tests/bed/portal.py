@@ -19,10 +19,10 @@ import pytest
 import yaml
 from psycopg2.errors import LockNotAvailable
 
+from nfvportal.environment.paths import Paths
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.topology import TOPOLOGIES
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import postgres_plan
+from nfvportal.server.postgres import postgres_plan
 from tests import CHECKOUT
 from tests.bed.client import Operator
 from tests.bed.processes import end, log_ends, spawn
@@ -47,7 +47,7 @@ OWN_NAMES = {
 # for the next restoration, up to a minute. And 100 probes a second are most of what a quiet branch costs.
 PATIENCE = """
 from apps.wan.models import SitePair
-from nfvportal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.desired_states import devices_mark
 for pair in SitePair.objects.all():
     pair.probe_interval_ms = 60
     pair.probe_multiplier = 5

@@ -6,7 +6,7 @@ import signal
 import subprocess
 from pathlib import Path
 
-from nfvportal.supervise.tether import tether
+from nfvportal.server.tether import tether
 from tests import CHECKOUT
 from tests.support.waiting import PATIENCE_S
 

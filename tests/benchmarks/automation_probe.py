@@ -4,8 +4,8 @@ import itertools
 import json
 import time
 
-from nfvportal.automation.models import Outcome
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.automation.models import Outcome
+from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.sdk import Client
 from tests.support.automation import agent_reports, shipped_rule_enable
 from tests.support.people import token_make

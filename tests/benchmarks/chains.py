@@ -11,7 +11,7 @@ from apps.chains.engine.hybrid import Node, Plan
 from apps.chains.engine.plane.compile import compile_plan
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.traffic_split import Refused, tail_split
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.benchmarks.chains_appliances import appliance_rows
 from tests.benchmarks.chains_bulk import bulk_rows, inspection_rows
 from tests.benchmarks.chains_calibration import calibration_rows

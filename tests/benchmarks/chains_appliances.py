@@ -5,7 +5,7 @@ Alone: ``python -m tests.benchmarks.chains_appliances [--quick]``. All interface
 
 import sys
 
-from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_bulk import NARROW_MTU, compared_rows, isolated, latency_us, served_box, transfer
 from tests.device.chains.agent.appliances.bed import Machine, appliance, between
 from tests.device.in_namespace import ip

@@ -20,10 +20,10 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from statistics import median
 
-from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network, new_network
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests import CHECKOUT
 from tests.device.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
 from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC

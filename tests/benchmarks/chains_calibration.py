@@ -3,9 +3,9 @@
 import time
 
 from apps.chains.seeds import CHAINS
-from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import whole_portal
 from tests.support.rack import SERVERS, loops_ensure
 

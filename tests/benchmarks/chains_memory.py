@@ -22,10 +22,10 @@ from functools import partial
 from pathlib import Path
 
 from apps.mptcp.engine import KERNEL_SET
-from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program
+from nfvportal.datapath.plane.jit.builds import wait_until_ready
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.linux.commands import ProgramMissingError, find_program
-from nfvportal.plane.jit.builds import wait_until_ready
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.bed.agents import FROM_ARCHIVE, Bed, new_bed
 from tests.bed.internet import HOSTS, WEB, company
 from tests.bed.network import inside, ip, pids_of

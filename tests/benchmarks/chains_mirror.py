@@ -21,9 +21,9 @@ from typing import Any
 
 from apps.chains.agent.switch.drivers import BridgeMdb, choose_driver
 from apps.chains.agent.switch.openflow import OpenFlow
-from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.device.chains.agent.switch_bed import GROUP, frame_to, make_bridge, sh
 from tests.device.in_namespace import enter
 from tests.support.open_vswitch import open_vswitch, why_not

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from apps.chains.agent.classifier.fast.handover import FLOWS_MAX
-from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_bulk import isolated, served_box
 from tests.device.chains.agent.attachment.inline_chain import NAT
 from tests.device.chains.agent.attachment.offloading import FIREWALL, keep_busy

@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from apps.chains.seeds import BALANCER, EDGE
-from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.chains_speed import CHAIN_ENDS, FLOOD, FLOWS, capture_of
 from tests.support.rack import SERVERS, loops_ensure, nf_pids

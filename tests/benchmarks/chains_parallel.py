@@ -20,7 +20,7 @@ from apps.chains.engine.chain import Chain, NfInstance, Server
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Plan
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.services.calibration import Tried
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.benchmarks.chains_bulk import SIGNATURES, isolated, median_row, served_box
 from tests.benchmarks.web_traffic import REQUEST_BYTES, request_latency_us, web_rules
 from tests.support.foreign import missing_tool

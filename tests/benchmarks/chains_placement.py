@@ -12,7 +12,7 @@ import numpy as np
 
 from apps.chains.engine.placement.planner import Effort, decompose, place_exactly
 from apps.chains.engine.placement.values import Placement, PlacementTask
-from nfvportal.bench.rows import BenchOptions, Row, peak_bytes
+from nfvportal.server.bench.rows import BenchOptions, Row, peak_bytes
 from tests.unit.chains.engine.placement_cases import before_of, operator_task, random_task, shared_task
 from tests.unit.chains.engine.placement_emulator import network_latencies, owners_of, proportional_owners
 from tests.unit.chains.engine.placement_twin import assert_valid_placement

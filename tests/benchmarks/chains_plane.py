@@ -14,9 +14,9 @@ from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
-from nfvportal.bench.rows import BenchOptions, Row, format_table
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.support.proof import pass_through_window, times_now, truth_of
 from tests.support.proof_cases import SIGNATURES, VPN, proof_frames
 from tests.support.rack import SERVERS, Rack, Run, rack

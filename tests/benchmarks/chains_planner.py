@@ -17,7 +17,7 @@ from apps.chains.engine.chain import Chain, CostConstants, NfInstance, Server, S
 from apps.chains.engine.hybrid import Plan
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.room import cores_of
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.unit.chains.engine.planner_twin import checked_instance, random_chain, random_constants
 from tests.unit.chains.engine.valid_root import is_valid_root
 

@@ -18,8 +18,8 @@ from unittest.mock import patch
 from apps.chains.agent.hosts.programs.launch import launch, write_files
 from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Argument
-from nfvportal.bench.rows import BenchOptions, Row, format_table
-from nfvportal.linux.syscalls import inside_network, offloads_off, offloads_on
+from nfvportal.datapath.linux.syscalls import inside_network, offloads_off, offloads_on
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_bulk import compared_rows, isolated, served_box, transfer
 from tests.benchmarks.download_mix import RULES, Downloads
 from tests.device.chains.agent.programs.program_chain import program_chain

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import replace
 
-from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.support.proof import Proof, Truth, prove, times_now, truth_of
 from tests.support.proof_cases import CASES, cases_here, proof_frames
 from tests.support.rack import rack

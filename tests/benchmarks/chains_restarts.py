@@ -5,8 +5,8 @@ import socket
 import time
 from itertools import pairwise
 
-from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.traffic import repeating
 from tests.benchmarks.chains_bulk import isolated, median_row, served_box
 from tests.device.chains.agent.attachment.box import SERVER

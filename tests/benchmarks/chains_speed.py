@@ -22,10 +22,10 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.planning.routes import split_by
-from nfvportal.bench.rows import BenchOptions, Row, format_table
-from nfvportal.bench.steal import StealMeter
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
+from nfvportal.server.bench.steal import StealMeter
 from tests.benchmarks.chains_plane import chain_of, frames_of, row_of
 from tests.support.foreign import missing_tool
 from tests.support.proof_cases import FOREIGN, NORTH_SOUTH, Case

@@ -20,9 +20,9 @@ from apps.chains.engine.hybrid import Nf
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.planning.traffic_split import Refused, assign_buckets, tail_split
-from nfvportal.bench.rows import BenchOptions, Row, format_table
-from nfvportal.linux.syscalls import wait_precisely
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.linux.syscalls import wait_precisely
+from nfvportal.datapath.plane.packet_socket import PacketSocket
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_plane import chain_of
 from tests.support.rack import SERVERS, Rack, Run, rack
 from tests.support.waiting import wait_until

@@ -12,7 +12,7 @@ from apps.chains.agent.fast.exits import Out
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.plane.operators import OperatorKind
 from apps.chains.engine.plane.shim import Shim, shim_encode
-from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_plane import chain_of, frames_of
 from tests.support.server_bench import ONE, THREE, TWO, ServerBench, mac_of
 

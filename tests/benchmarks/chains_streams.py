@@ -5,9 +5,9 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from nfvportal.bench.rows import BenchOptions, Row, format_table
+from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.lab.traffic.split_message import connect
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.benchmarks.chains_bulk import isolated, median_row, served_box, transfer
 from tests.device.chains.agent.streams.bed import chain_with, hosts_of
 from tests.support.foreign import missing_tool

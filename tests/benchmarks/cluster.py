@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.verification import verify
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.cluster_assist import raft_assist
 from tests.benchmarks.cluster_fallback import fallback

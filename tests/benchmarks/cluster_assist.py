@@ -14,10 +14,10 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from apps.cluster.agent.raft.client import MapClient
-from nfvportal.bench.rows import BenchOptions, Better, Row
+from nfvportal.datapath.linux.bpf import shared_memory
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, set_interface_up
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.linux.bpf import shared_memory
-from nfvportal.linux.syscalls import inside_network, new_network, set_interface_up
+from nfvportal.server.bench.rows import BenchOptions, Better, Row
 from tests.device.cluster.agent.raft_bed import KEY, RaftBed
 from tests.support.waiting import wait_until
 

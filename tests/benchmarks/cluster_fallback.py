@@ -10,7 +10,7 @@ from statistics import median
 from typing import Final, NamedTuple
 
 from apps.cluster.engine.routes.planner import arborescence_routes
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.device.cluster.switch_network import Faults, SwitchNetwork, connected_pairs, switch_network
 from tests.device.in_namespace import enter
 from tests.support.waiting import wait_until

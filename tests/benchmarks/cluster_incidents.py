@@ -17,7 +17,7 @@ from apps.cluster.services.gamedays import _wait_well, _write, gameday_run
 from apps.cluster.services.protections import protection_apply, protection_undo
 from apps.cluster.services.relays import relays_apply, relays_undo
 from apps.cluster.services.repairs import repair_allow
-from nfvportal.testbed.services import lab
+from nfvportal.portal.demo.services import lab
 from tests.support.waiting import wait_until
 
 NOBODY: Final = AnonymousUser()

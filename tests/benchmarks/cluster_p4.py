@@ -9,9 +9,9 @@ from pathlib import Path
 from statistics import median, quantiles
 
 from apps.cluster.agent.raft.client import MapClient
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.datapath.linux.syscalls import inside_network, new_network
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.linux.syscalls import inside_network, new_network
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.benchmarks.cluster_assist import Members, _since, _used_ms
 from tests.device.cluster.agent.raft_bed import KEY
 from tests.device.cluster.p4_bed import MISSING, p4_cluster

@@ -10,8 +10,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.client import LabClient
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.ospf import frr_fetch, ospf_running
 from tests.benchmarks.stream import Packets, interruption_ms, pause_ms, stream
@@ -32,7 +32,7 @@ from django.contrib.auth.models import AnonymousUser
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import protection_line
 from apps.cluster.services.protections import protection_apply
-from nfvportal.inventory.models import DesiredState
+from nfvportal.portal.inventory.models import DesiredState
 cluster = Cluster.objects.get()
 began_s = time.time()
 protection = protection_apply(cluster=cluster, actor=AnonymousUser())

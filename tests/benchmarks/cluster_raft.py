@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from apps.cluster.agent.raft.client import MapClient
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.device.cluster.agent.raft_bed import KEY, RaftBed, torment
 
 CLIENTS: Final = (1, 16)

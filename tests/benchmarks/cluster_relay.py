@@ -7,7 +7,7 @@ from multiprocessing import get_context
 from statistics import median
 from typing import Any, Final
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.waiting import wait_until
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.topology import TOPOLOGIES
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import WholePortal, whole_portal
 from tests.benchmarks.cluster_protection import PROTECT, told
 

@@ -10,10 +10,10 @@ from functools import partial
 from pathlib import Path
 from statistics import median, quantiles
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.linux.syscalls import inside_network
 from nfvportal.sdk import Store
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.benchmarks.cluster_assist import _is_helped
 from tests.support.store_bed import store_bed
 from tests.support.waiting import wait_until

@@ -11,7 +11,7 @@ import time
 from collections import Counter
 
 from nfvportal.agent.portal import Portal
-from nfvportal.lib import wire
+from nfvportal.common import wire
 
 CONNECT_AT_ONCE = 20
 

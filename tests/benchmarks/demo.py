@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import psycopg2
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import WholePortal, whole_portal
 from tests.support.costs import tree_cpu_s
 from tests.support.live_demo import LIVE, alarms_opened, live_apps, median_latencies_us

@@ -11,7 +11,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from nfvportal.linux.syscalls import die_with_parent, inside_network
+from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network
 from tests.benchmarks.chains_bulk import busy_s
 from tests.device.chains.agent.attachment.box import SERVER
 from tests.unit.chains.agent.programs.traffic import tls_flights

@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 
 import psutil
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.client import Operator
 from tests.bed.portal import WholePortal, whole_portal
 from tests.support.waiting import wait_until

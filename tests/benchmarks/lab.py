@@ -12,11 +12,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.bench.steal import StealMeter
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
 from nfvportal.lab.topology import TOPOLOGIES, LinkShape, load_topology
+from nfvportal.server.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.steal import StealMeter
 
 NAME = "lab"
 HEADERS_BYTES = 14 + 20 + 8

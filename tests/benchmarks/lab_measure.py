@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from nfvportal.linux.syscalls import schedule_realtime, wait_precisely
+from nfvportal.datapath.linux.syscalls import schedule_realtime, wait_precisely
 
 PORT = 5_999
 DSCP_CS6_TOS = 48 << 2

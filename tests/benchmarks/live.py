@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests import CHECKOUT
 from tests.support.services import Servers
 
@@ -28,7 +28,7 @@ WITHIN_S = 120.0
 
 SET_UP = """
 from django.contrib.auth.models import Group, User
-from nfvportal.accounts.services import api_token_create
+from nfvportal.portal.accounts.services import api_token_create
 user = User.objects.create_user("bench")
 user.groups.add(Group.objects.get_or_create(name="viewer")[0])
 print("token", api_token_create(user=user, name="bench", days=1, can_write=False)[1])
@@ -140,7 +140,7 @@ def web_process() -> Iterator[tuple[str, str, dict[str, str]]]:
         _manage(environment, "migrate", "--verbosity", "0")
         token = _manage(environment, "shell", "--verbosity", "0", "-c", SET_UP).split()[-1]
         web = subprocess.Popen(
-            [sys.executable, "-m", "nfvportal.supervise.web", "--fd", str(listening.fileno())],
+            [sys.executable, "-m", "nfvportal.server.web", "--fd", str(listening.fileno())],
             env=environment, cwd=CHECKOUT, pass_fds=[listening.fileno()], stdout=subprocess.PIPE, text=True,
         )  # fmt: skip
         assert web.stdout is not None

@@ -16,7 +16,7 @@ FILL = {f"field_{index}": index * 1.5 for index in range(20)}  # about as large 
 def main(topic: str, count: int, every_s: float) -> None:
     """Publish ``count`` numbered changes and as many telemetry values, one every ``every_s`` seconds."""
     django.setup()
-    from nfvportal.live.publish import publish, publish_latest
+    from nfvportal.portal.web.live.publish import publish, publish_latest
 
     calls_ms = []
     next_s = time.monotonic()

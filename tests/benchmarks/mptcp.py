@@ -12,8 +12,8 @@ from pathlib import Path
 
 import numpy as np
 
-from nfvportal.bench.rows import BenchOptions, Row, format_table
-from nfvportal.bench.steal import StealMeter
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table
+from nfvportal.server.bench.steal import StealMeter
 from tests.benchmarks import mptcp_law
 from tests.benchmarks.mptcp_accuracy import accuracy_rows
 from tests.benchmarks.mptcp_hostile import hostile_rows

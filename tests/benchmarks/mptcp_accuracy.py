@@ -21,7 +21,7 @@ from apps.mptcp.engine.connections.association import associate
 from apps.mptcp.engine.packets import filters
 from apps.mptcp.engine.packets.capture import read_capture
 from apps.mptcp.engine.packets.records import PacketRecords
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.support.mptcp_packets import in_tunnel
 from tests.support.mptcp_packets_file import PacketsFile
 from tests.support.mptcp_peers import PORT

@@ -15,8 +15,8 @@ import numpy as np
 from apps.mptcp.engine.connections.association import CaptureAssociation, associate
 from apps.mptcp.engine.evidence.token_table import derive
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag
-from nfvportal.bench.rows import BenchOptions, Row, peak_bytes
-from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.common.layout import IMPORT_ROOT
+from nfvportal.server.bench.rows import BenchOptions, Row, peak_bytes
 
 PACKETS: Final = 1_000_000
 LINEAR_GOAL, MEMORY_GOAL_BYTES = 1.5, 1e9

@@ -15,7 +15,7 @@ import numpy as np
 from apps.mptcp.engine.connections.association import associate
 from apps.mptcp.engine.connections.associator import Associator
 from apps.mptcp.engine.packets.records import PacketRecords
-from nfvportal.bench.rows import BenchOptions, Row, format_table, peak_bytes
+from nfvportal.server.bench.rows import BenchOptions, Row, format_table, peak_bytes
 from tests.support.mptcp_law import calibration, chance_meetings, dense_models, expected_meetings
 from tests.support.mptcp_model import Model, World, make_world, score
 

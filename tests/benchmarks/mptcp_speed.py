@@ -24,8 +24,8 @@ from apps.mptcp.engine.connections.associator import Associator
 from apps.mptcp.engine.packets.capture import read_capture
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag
 from apps.mptcp.engine.thresholds import AssociatorConfig
-from nfvportal.bench.rows import BenchOptions, Row, peak_bytes
-from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.common.layout import IMPORT_ROOT
+from nfvportal.server.bench.rows import BenchOptions, Row, peak_bytes
 from tests.benchmarks.mptcp_accuracy import tshark_command
 from tests.support.mptcp_packets_file import PacketsFile
 

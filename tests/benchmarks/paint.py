@@ -19,8 +19,8 @@ from urllib.parse import urlsplit
 
 from playwright.sync_api import Browser, Page
 
-from nfvportal.bench.rows import BenchOptions, Row
 from nfvportal.lab.client import LabClient
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests import CHECKOUT
 from tests.bed.portal import WholePortal, whole_portal
 from tests.support.chromium import MISSING, chromium, chromium_path

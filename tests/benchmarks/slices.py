@@ -4,7 +4,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.benchmarks import slices_admission
 from tests.support.slice_lab import LATENCY_MS, SLICES, shares, slice_lab
 from tests.support.waiting import wait_until

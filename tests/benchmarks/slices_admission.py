@@ -7,7 +7,7 @@ import json
 import statistics
 from collections.abc import Sequence
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import whole_portal
 
 

@@ -10,7 +10,7 @@ from django.db import connection, transaction
 
 from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_delete
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 from tests.support.chains import box_make
 from tests.unit.slices.network import MONITOR, create, links_measure, request
 from tests.unit.wan.branches import branches_make, headquarters_make

@@ -19,8 +19,8 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from nfvportal.agent.probe_socket import SO_TIMESTAMPNS
+from nfvportal.datapath.linux.realtime import REALTIME_PRIORITY, use_realtime
 from nfvportal.lab.client import LabClient
-from nfvportal.linux.realtime import REALTIME_PRIORITY, use_realtime
 from tests.support.waiting import wait_until
 
 PORT: Final = 7000

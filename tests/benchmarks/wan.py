@@ -19,10 +19,10 @@ from typing import Any
 
 from apps.wan.engine.failover_cost import failover_cost
 from nfvportal.agent.runner import can_schedule_realtime
-from nfvportal.bench.rows import BenchOptions, Better, Row
-from nfvportal.bench.steal import StealMeter
 from nfvportal.lab.launch import launched_lab
 from nfvportal.lab.topology import load_topology
+from nfvportal.server.bench.rows import BenchOptions, Better, Row
+from nfvportal.server.bench.steal import StealMeter
 from tests.benchmarks.wan_bed import HOME, HOST, Arrivals, WanBed, wait_for, wan_bed
 from tests.benchmarks.wan_branches import branches_rows
 from tests.benchmarks.wan_cellular import cellular_rows

@@ -13,7 +13,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests import CHECKOUT
 from tests.bed.agents import new_bed
 from tests.bed.client import Operator
@@ -34,7 +34,7 @@ PAGES = (
 )
 SWEEP = """
 import time
-from nfvportal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.desired_states import devices_reconcile
 began_s = time.monotonic()
 devices_reconcile()
 print("sweep", time.monotonic() - began_s)

@@ -17,9 +17,9 @@ from pathlib import Path
 
 import numpy as np
 
-from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.bench.steal import StealMeter
 from nfvportal.lab.topology import TOPOLOGIES
+from nfvportal.server.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.steal import StealMeter
 from tests import CHECKOUT
 from tests.benchmarks.wan_bed import GATEWAYS, HOST, WanBed, wan_bed
 from tests.benchmarks.wan_recordings import names_of

@@ -5,8 +5,8 @@ import time
 from collections.abc import Sequence
 from itertools import pairwise
 
-from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.bench.steal import StealMeter
+from nfvportal.server.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.steal import StealMeter
 from tests.benchmarks.wan_bed import HOST, Arrivals, WanBed, wan_bed
 
 INTERVAL_MS = 10

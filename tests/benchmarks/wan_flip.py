@@ -10,7 +10,7 @@ import time
 from ipaddress import IPv4Address
 from pathlib import Path
 
-from nfvportal.linux.netlink import Netlink, Nexthop, Route, pack_nexthop_replace, pack_route_replace
+from nfvportal.datapath.linux.netlink import Netlink, Nexthop, Route, pack_nexthop_replace, pack_route_replace
 
 PROTOCOL = 200
 TABLE = 254

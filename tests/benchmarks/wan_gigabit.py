@@ -23,9 +23,9 @@ from typing import Any, NamedTuple
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.host import Host
 from apps.wan.agent.proxy.relay import CONGESTION_CONTROL, IPPROTO_MPTCP
-from nfvportal.bench.rows import BenchOptions, Better, Row
-from nfvportal.bench.steal import StealMeter, processors_may_halt
-from nfvportal.linux.netlink import Netlink
+from nfvportal.datapath.linux.netlink import Netlink
+from nfvportal.server.bench.rows import BenchOptions, Better, Row
+from nfvportal.server.bench.steal import StealMeter, processors_may_halt
 from tests.device.wan.agent.proxy_specs import HUB, at
 from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import product
 from statistics import median
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.device.wan.agent.internet_bed import (
     FIBER,
     HEADQUARTERS,

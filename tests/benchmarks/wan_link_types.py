@@ -7,8 +7,8 @@ import time
 from itertools import pairwise
 from statistics import median
 
-from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.bench.steal import StealMeter
+from nfvportal.server.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.steal import StealMeter
 from tests.benchmarks.wan_bed import HOME, WanBed, wait_for, wan_bed
 
 REPETITIONS = 5

@@ -17,7 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from apps.wan.engine.hedging import HURRIED_SHARE
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 SHARED_WINDOWS = 3
 REINJECT_MS = 1000

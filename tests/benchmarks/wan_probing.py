@@ -13,7 +13,7 @@ from typing import Any
 from apps.wan.agent.gateway import Gateway
 from apps.wan.engine.probe_pace import MONTH_S, idle_detection_s, idle_interval_s
 from apps.wan.specs.gateway import probe_interval_ms
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.device.in_namespace import enter, ip_json
 from tests.device.wan.agent.many_pairs import ManyPairs, address, failures, states
 from tests.support.waiting import wait_until

@@ -2,8 +2,8 @@
 
 import statistics
 
-from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.bench.steal import StealMeter
+from nfvportal.server.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.steal import StealMeter
 from tests.benchmarks.wan_bed import WanBed, wait_for, wan_bed
 
 GAIN_GOAL = 1.8

@@ -14,7 +14,7 @@ from typing import Any
 
 import numpy as np
 
-from nfvportal.bench.rows import BenchOptions, Better, Row
+from nfvportal.server.bench.rows import BenchOptions, Better, Row
 from tests import CHECKOUT
 from tests.benchmarks.wan_recordings import HALF, Direction, names_of, recorded, steady
 from tests.benchmarks.wan_replay_outcome import BEFORE, CUT_MS, NOTHING, OURS, Outcome, World, outcome_of

@@ -16,8 +16,8 @@ from apps.wan.agent.links.replay_ring import KEEP_S
 from apps.wan.engine.detector import LinkDown, LinkUp
 from apps.wan.engine.hedging import patience_s
 from apps.wan.engine.map_planner import LinkWeight, plan_map
-from nfvportal.alarms.engine import Memory, judge, remember
-from nfvportal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.engine import Memory, judge, remember
+from nfvportal.portal.alarms.kinds import KINDS
 from tests.benchmarks.wan_multipath import Numbers, delivered_packets
 from tests.benchmarks.wan_recordings import PACKET_BYTES, Direction, Times, probe_arrivals_ms, steady
 from tests.benchmarks.wan_replay_pair import INTERVAL_MS, Choice, End, Replay, sent_ms

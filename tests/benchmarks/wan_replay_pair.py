@@ -12,7 +12,7 @@ from apps.wan.agent.links.site_pair import HEDGE_EVERY_S
 from apps.wan.engine.bulk_sending import Bulk
 from apps.wan.engine.detector import Action, Detector, DetectorConfig
 from apps.wan.engine.hedging import hedged_links
-from nfvportal.lib.probe_exchange import ProbeHeard
+from nfvportal.common.probe_exchange import ProbeHeard
 from tests.benchmarks.wan_recordings import Times
 
 INTERVAL_MS = 10.0

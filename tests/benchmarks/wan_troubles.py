@@ -5,7 +5,7 @@ import time
 from itertools import pairwise
 from statistics import median
 
-from nfvportal.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.agents import new_bed
 from tests.bed.leased_lines import add_standby, cut_off, leased_lines
 from tests.bed.traffic import traffic, wait_answered

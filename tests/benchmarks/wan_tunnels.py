@@ -7,8 +7,8 @@ import sys
 import time
 from statistics import median
 
-from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.bench.steal import StealMeter
+from nfvportal.server.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.steal import StealMeter
 from tests.bed.agents import Bed, new_bed
 from tests.bed.client import Operator
 from tests.bed.faults import dropped

@@ -7,7 +7,7 @@ import time
 from pydoc_data.topics import topics
 from statistics import median
 
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import SERVER, Box
 
 REQUEST_BYTES = 1400

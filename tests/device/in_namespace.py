@@ -11,8 +11,14 @@ from typing import Any, ParamSpec
 
 import pytest
 
+from nfvportal.datapath.linux.syscalls import (
+    CLONE_NEWNET,
+    CLONE_NEWNS,
+    CLONE_NEWUSER,
+    make_mounts_private,
+    unshare,
+)
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.linux.syscalls import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUSER, make_mounts_private, unshare
 from tests.support.waiting import wait_until
 
 P = ParamSpec("P")

@@ -4,7 +4,7 @@ from typing import Any
 
 from django.utils import timezone
 
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.models import Alarm
 
 
 def alarm_make(key: str = "link:1", kind: str = "wan.link_down", **fields: Any) -> Alarm:

@@ -8,7 +8,7 @@ import zipfile
 from functools import cache
 from pathlib import Path
 
-from nfvportal.inventory.agent_archive import agent_archive
+from nfvportal.portal.fleet.agent_archive import agent_archive
 
 
 @cache

@@ -5,15 +5,15 @@ import uuid
 
 from django.contrib.auth import get_user_model
 
-from nfvportal.automation.models import Match, Rule
-from nfvportal.automation.services import rule_save, rules_seed
-from nfvportal.automation.tasks import process_event
-from nfvportal.config.section import SystemActor
-from nfvportal.events.models import Event
-from nfvportal.events.services import event_publish, reaction_finish
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.sessions import Delivery, agent_events_store
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.automation.models import Match, Rule
+from nfvportal.portal.automation.services import rule_save, rules_seed
+from nfvportal.portal.automation.tasks import process_event
+from nfvportal.portal.config.section import SystemActor
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import event_publish, reaction_finish
+from nfvportal.portal.fleet.sessions import Delivery, agent_events_store
+from nfvportal.portal.inventory.models import Device
 from tests.support.web import user_make
 
 RULE = {

@@ -12,9 +12,9 @@ from apps.chains.services.attachments import attachment_save
 from apps.chains.services.chains import chain_create
 from apps.chains.services.deployments import deployment_activate, deployment_begin, deployment_finish
 from apps.chains.services.plans import plan_make
-from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import desired_state_applied, marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface, Site
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.desired_states import desired_state_applied, marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
 
 Body = dict[str, Any]
 VPN_CHAIN = ("vpn", "monitor", "firewall", "load_balancer")

@@ -13,7 +13,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from nfvportal.supervise.tether import tether
+from nfvportal.server.tether import tether
 from tests import CHECKOUT
 
 LOADED: Final = """

@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.config.outcome import ConfigError
-from nfvportal.config.services import config_apply, config_export
-from nfvportal.events.models import Event
-from nfvportal.inputs.documents import read_document
-from nfvportal.inventory.models import DeviceMark
-from nfvportal.jobs.models import Job
+from nfvportal.common.inputs.documents import read_document
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.services import config_apply, config_export
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import DeviceMark
+from nfvportal.portal.jobs.models import Job
 from tests import CHECKOUT
 
 EXAMPLES = CHECKOUT / "examples" / "config"

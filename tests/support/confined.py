@@ -4,7 +4,7 @@ import contextlib
 import json
 from pathlib import Path
 
-from nfvportal.linux.confinement.credentials import CAPABILITIES, user_for
+from nfvportal.datapath.linux.confinement.credentials import CAPABILITIES, user_for
 from tests.support import prying_nfs
 
 

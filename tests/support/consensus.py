@@ -19,9 +19,9 @@ from apps.cluster.services.deployments import deployment_create
 from apps.cluster.services.readings import reports_take
 from apps.cluster.services.server_reports import server_reports_store
 from nfvportal.agent.files import replace_json
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import Device, Interface, Site
-from nfvportal.supervise.tether import tether
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import Device, Interface, Site
+from nfvportal.server.tether import tether
 from tests.support.archive import unpacked_archive
 from tests.support.people import token_client
 from tests.support.waiting import PATIENCE_S, wait_until

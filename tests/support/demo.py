@@ -9,9 +9,9 @@ from django.db import connection, transaction
 from django.utils import timezone
 
 from apps.wan.models import FailoverEvent, LinkLatest, LinkState, SitePair, WanLink
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.inventory.seeds import seed_demo
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.seeds import seed_demo
 
 GATEWAYS = ("gw-a", "gw-b")
 

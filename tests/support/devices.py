@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device
 
 
 def device_id(name: str) -> int:

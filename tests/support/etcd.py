@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import Access
-from nfvportal.supervise.tether import tether
+from nfvportal.server.tether import tether
 from tests.support.waiting import wait_until
 
 

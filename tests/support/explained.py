@@ -9,8 +9,8 @@ from ipaddress import ip_address
 from unittest.mock import patch
 
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
-from nfvportal.inventory.agent_messages import Question
-from nfvportal.linux.trace_records import Packet
+from nfvportal.datapath.linux.trace_records import Packet
+from nfvportal.portal.inventory.agent_messages import Question
 from tests.device.in_namespace import ip_json
 from tests.support.interfaces import query
 

@@ -13,11 +13,11 @@ from urllib.parse import quote
 import psycopg2
 import pytest
 
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import NAMESPACE, postgres_plan, wait_for_url
-from nfvportal.supervise.setup import tool_path
-from nfvportal.supervise.tether import tether
+from nfvportal.environment.paths import Paths
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.postgres import NAMESPACE, postgres_plan, wait_for_url
+from nfvportal.server.setup import tool_path
+from nfvportal.server.tether import tether
 from tests.support.etcd import Authority, free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -2,8 +2,8 @@
 
 import struct
 
-from nfvportal.plane.frame_ring import RECORD_BYTES, SLOT_BYTES, STATUS, TO_US
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.frame_ring import RECORD_BYTES, SLOT_BYTES, STATUS, TO_US
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 SLOT_COUNT = 1000
 START = 130

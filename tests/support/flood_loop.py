@@ -1,9 +1,9 @@
 """The loop of ``rack_flood.py``."""
 
-from nfvportal.plane.bursts import put_frame, send_frames
-from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.memory import load64
-from nfvportal.plane.packet_socket import BURST
+from nfvportal.datapath.plane.bursts import put_frame, send_frames
+from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.memory import load64
+from nfvportal.datapath.plane.packet_socket import BURST
 
 
 @compiled

@@ -10,7 +10,7 @@ from apps.chains.engine.nfs.foreign import FOREIGN
 from apps.chains.engine.nfs.network_function import NetworkFunction, State
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.packet import Packet
-from nfvportal.linux.commands import ProgramMissingError, find_program
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program
 
 
 def missing_tool(name: str) -> str | None:

@@ -2,10 +2,10 @@
 
 from jsonschema import validate
 
-from nfvportal.interfaces.contract import Caller
-from nfvportal.interfaces.services import action_run, action_undo, query_run
 from nfvportal.plugins.registry import registry
 from nfvportal.plugins.schema import json_schema
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.services import action_run, action_undo, query_run
 
 
 def query(name, /, user=None, **arguments):

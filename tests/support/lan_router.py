@@ -7,8 +7,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from nfvportal.linux.commands import find_program, run_command
-from nfvportal.supervise.setup import tool_path
+from nfvportal.datapath.linux.commands import find_program, run_command
+from nfvportal.server.setup import tool_path
 from tests.support.waiting import wait_until
 
 needs_bird = pytest.mark.skipif(not shutil.which("bird", path=tool_path()), reason="needs bird2")

@@ -12,7 +12,7 @@ from redis.asyncio import Redis
 from websockets.asyncio import client
 from websockets.asyncio.client import ClientConnection
 
-from nfvportal.live.publish import SEQ_KEY
+from nfvportal.portal.web.live.publish import SEQ_KEY
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer
 

@@ -15,8 +15,14 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
+from nfvportal.datapath.linux.syscalls import (
+    die_with_parent,
+    inside_network,
+    new_network,
+    offloads_off,
+    write_sysctls,
+)
 from nfvportal.lab.isolation import run_isolated
-from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, offloads_off, write_sysctls
 from tests.support import mptcp_peers
 from tests.support.mptcp_recorder import merge_captures, record
 

@@ -14,7 +14,7 @@ from typing import BinaryIO
 
 from apps.mptcp.agent.packet_filter import cut_program
 from apps.mptcp.agent.pcap_stream import LINK_ETHERNET, pcap_head, pcap_take
-from nfvportal.plane.packet_ring import PacketRing
+from nfvportal.datapath.plane.packet_ring import PacketRing
 
 RING_BLOCKS = 256
 _PACKET = struct.Struct("=IIII")

@@ -9,7 +9,7 @@ from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.models import AssociationDomain, Connection
 from apps.mptcp.services.connections import connections_store
 from apps.mptcp.services.samples import observer_make
-from nfvportal.inventory.models import Device, DeviceKind, Site
+from nfvportal.portal.inventory.models import Device, DeviceKind, Site
 from tests.support.mptcp_packets import Segment
 from tests.support.mptcp_scene import capture_of
 

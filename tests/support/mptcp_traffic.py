@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from apps.mptcp.engine.answers.values import FlowKey
-from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.common.layout import IMPORT_ROOT
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 

@@ -8,11 +8,11 @@ from django.db import IntegrityError
 from django.utils import timezone
 
 from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
-from nfvportal.alarms.models import Alarm, Incident
-from nfvportal.audit.services import audit_record
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.notices.models import Silence
+from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.notices.models import Silence
 from tests.support.alarms import alarm_make
 
 PLACES = {

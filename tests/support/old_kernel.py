@@ -8,7 +8,7 @@ import struct
 
 import pytest
 
-from nfvportal.plane.packet_filter import Op, Step, assembled
+from nfvportal.datapath.plane.packet_filter import Op, Step, assembled
 
 UDP_SEGMENT = 103
 # The system calls bpf and setsockopt.

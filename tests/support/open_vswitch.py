@@ -14,7 +14,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from nfvportal.linux.syscalls import die_with_parent
+from nfvportal.datapath.linux.syscalls import die_with_parent
 
 BRIDGE = "ovs0"
 SCHEMA = "/usr/share/openvswitch/vswitch.ovsschema"

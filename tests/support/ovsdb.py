@@ -11,8 +11,8 @@ from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
-from nfvportal.linux.syscalls import inside_network
-from nfvportal.supervise.tether import tether
+from nfvportal.datapath.linux.syscalls import inside_network
+from nfvportal.server.tether import tether
 from tests.support.etcd import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 

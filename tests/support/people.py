@@ -7,8 +7,8 @@ from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
-from nfvportal.accounts.models import ApiToken
-from nfvportal.accounts.services import api_token_create
+from nfvportal.portal.accounts.models import ApiToken
+from nfvportal.portal.accounts.services import api_token_create
 from tests.support.web import user_make
 
 

@@ -61,7 +61,7 @@ if __name__ == "__main__":
     print("succeeded", len(names), flush=True)
     socket.socket(socket.AF_PACKET, socket.SOCK_RAW).recv(1)  # it has no protocol, so this waits for good
 else:
-    from nfvportal.plane.shared_memory import writable_shared_mappings
+    from nfvportal.datapath.plane.shared_memory import writable_shared_mappings
     from nfvportal.sdk.nf import Needs, NetworkFunction, Profile, Verdict
 
     class Legacy(NetworkFunction):

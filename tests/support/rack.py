@@ -21,10 +21,10 @@ from apps.chains.engine.plane.return_path import return_number, return_table
 from apps.chains.engine.plane.segments import port_numbers, split_table
 from apps.chains.engine.streams.profile import reassembly_to_json
 from apps.chains.formats.device_spec import segment_spec
-from nfvportal.inputs.records import write_record
+from nfvportal.common.inputs.records import write_record
+from nfvportal.datapath.plane.jit.builds import wait_until_ready
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
-from nfvportal.plane.jit.builds import wait_until_ready
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -9,10 +9,10 @@ from itertools import accumulate
 from pathlib import Path
 
 from apps.chains.engine.packets.capture_file import read_pcap
-from nfvportal.plane.bursts import Burst
-from nfvportal.plane.jit.kernels import load_all
-from nfvportal.plane.packet_socket import BURST, PacketSocket
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.bursts import Burst
+from nfvportal.datapath.plane.jit.kernels import load_all
+from nfvportal.datapath.plane.packet_socket import BURST, PacketSocket
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 from tests.support.flood_loop import put_and_send
 
 INTERFACE = "lan0"

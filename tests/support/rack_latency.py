@@ -8,7 +8,7 @@ from statistics import median
 
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
-from nfvportal.linux.syscalls import wait_precisely
+from nfvportal.datapath.linux.syscalls import wait_precisely
 
 INTERFACE = "lan0"
 RATE_PPS = 1000

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 from tests.support.waiting import PATIENCE_S
 
 INTERFACE = "lan0"

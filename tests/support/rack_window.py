@@ -16,7 +16,7 @@ from array import array
 from pathlib import Path
 
 from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 INTERFACE = "lan0"
 FIRST_WITHIN_S = 120.0

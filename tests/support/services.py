@@ -20,11 +20,11 @@ from pathlib import Path
 import pytest
 import redis
 
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import postgres_plan
-from nfvportal.supervise.tether import tether
-from nfvportal.supervise.valkey import valkey_answers, valkey_argv, valkey_find
-from nfvportal.workers.queues import QUEUES
+from nfvportal.environment.paths import Paths
+from nfvportal.plugins.queues import QUEUES
+from nfvportal.server.postgres import postgres_plan
+from nfvportal.server.tether import tether
+from nfvportal.server.valkey import valkey_answers, valkey_argv, valkey_find
 from tests import CHECKOUT
 from tests.support.template import tables_copy
 

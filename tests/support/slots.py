@@ -14,7 +14,7 @@ from apps.chains.agent.fast.slots import FULL, KEPT, NIL, QUESTION, Queue, Slot
 from apps.chains.agent.hosts.base import HostContext
 from apps.chains.agent.hosts.kinds import host_kind
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.plane.jit.kernels import load_all
+from nfvportal.datapath.plane.jit.kernels import load_all
 from tests.support.waiting import PATIENCE_S, wait_until
 
 

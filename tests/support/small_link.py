@@ -6,7 +6,7 @@ The host there asks for segments as long as elsewhere, so who sends to it learns
 import subprocess
 import sys
 
-from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, write_sysctls
 
 ROUTER, HOST = "10.99.0.1", "10.99.0.2"
 

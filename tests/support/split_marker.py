@@ -7,8 +7,8 @@ import struct
 
 import pytest
 
+from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.lab.traffic.split_message import GREETING, connect, endpoints_set, multipath_socket, steer
-from nfvportal.linux.syscalls import inside_network
 from tests.support.foreign import missing_tool
 from tests.support.subflows import CAPTURES, MARKER
 from tests.support.waiting import wait_until

@@ -8,9 +8,9 @@ from contextlib import contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from nfvportal.linux.syscalls import inside_network, new_network
+from nfvportal.datapath.linux.syscalls import inside_network, new_network
 from nfvportal.sdk import Store, StoreError
-from nfvportal.supervise.tether import tether
+from nfvportal.server.tether import tether
 from tests.device.cluster.agent.raft_bed import KEY
 from tests.support.waiting import wait_until
 

@@ -16,7 +16,7 @@ from unittest import mock
 
 from nfvportal.agent import guard
 from nfvportal.agent.service import UNITS, Service
-from nfvportal.linux.netfilter import NETLINK_NETFILTER
+from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
 
 SO_SNDBUFFORCE = 32
 # Waits until the request has been carried out.

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from nfvportal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 
 CASES = Path(__file__).parents[1] / "unit" / "nfvportal" / "inputs" / "tables"
 

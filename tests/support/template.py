@@ -15,9 +15,9 @@ from hashlib import sha256
 from importlib.metadata import version
 from pathlib import Path
 
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import Postgres, postgres_plan, wait_for_url
-from nfvportal.supervise.tether import tether
+from nfvportal.environment.paths import Paths
+from nfvportal.server.postgres import Postgres, postgres_plan, wait_for_url
+from nfvportal.server.tether import tether
 from tests import CHECKOUT
 
 KEPT = CHECKOUT / ".pytest_cache" / "tables"

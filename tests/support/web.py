@@ -17,8 +17,8 @@ from django.contrib.auth.models import Group, User
 from django.core.asgi import get_asgi_application
 from django.db import connections
 
-from nfvportal.supervise.web import WEBSOCKET_MAX_BYTES
-from nfvportal.supervise.websocket_protocol import SharedFrameProtocol
+from nfvportal.server.web import WEBSOCKET_MAX_BYTES
+from nfvportal.server.websocket_protocol import SharedFrameProtocol
 from tests.support.waiting import eventually as eventually
 
 P = ParamSpec("P")
@@ -48,7 +48,7 @@ class _Server(uvicorn.Server):
 @contextlib.asynccontextmanager
 async def web_serve(directory: Path) -> AsyncIterator[WebServer]:
     """Serve websockets and pages until the block ends."""
-    from nfvportal.live.hub import hub_close
+    from nfvportal.portal.web.live.hub import hub_close
     from nfvportal.routing import websocket_urlpatterns
 
     # Threads of this process end their connections after each use, so that the test database can be dropped.
@@ -101,6 +101,6 @@ def user_make(name: str, role: str | None) -> User:
 
 def token_of(user: User) -> str:
     """Return a fresh API token of a user."""
-    from nfvportal.accounts.services import api_token_create
+    from nfvportal.portal.accounts.services import api_token_create
 
     return api_token_create(user=user, name="test", days=1, can_write=False)[1]

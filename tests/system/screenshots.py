@@ -2,7 +2,7 @@
 
 from playwright.sync_api import Page, expect
 
-from nfvportal.manual.pages import DOCS_DIR
+from nfvportal.portal.web.manual.pages import DOCS_DIR
 from tests.bed.pages import watched_page
 from tests.bed.portal import whole_portal
 from tests.support.chromium import chromium

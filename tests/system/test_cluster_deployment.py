@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from apps.cluster.agent.server.process import ServerProcess
-from nfvportal.supervise.tether import tether
+from nfvportal.server.tether import tether
 from tests.bed.portal import whole_portal
 from tests.device.cluster.etcd_requests import expect
 from tests.support.confined import assert_confined
@@ -18,7 +18,7 @@ from tests.support.waiting import wait_until
 
 TOKENS = """
 import json
-from nfvportal.inventory.services import device_token_rotate
+from nfvportal.portal.inventory.services import device_token_rotate
 from tests.support.consensus import NAMES, device_make
 tokens = {}
 for name in NAMES:

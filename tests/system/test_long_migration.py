@@ -10,8 +10,8 @@ import psycopg2
 import pytest
 from django.db import connection
 
-from nfvportal.accounts.sealing import unseal
-from nfvportal.inventory.desired_states import device_reconcile
+from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.inventory.desired_states import device_reconcile
 from tests.bed.portal import WholePortal
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.upgrades.installation import Installation, database_url, query

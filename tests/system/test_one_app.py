@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.common.layout import IMPORT_ROOT
 from nfvportal.plugins.discovery import DEFAULT_APPS, manifest_of
-from nfvportal.supervise.portal import PortalOptions
+from nfvportal.server.portal import PortalOptions
 from tests.bed.portal import whole_portal
 from tests.support.examples import repetitions
 
@@ -18,7 +18,7 @@ def test_one_app_alone(name, monkeypatch):
     monkeypatch.setenv("NFV_APPS", name)
     with whole_portal("--no-lab", "--topology", PortalOptions().topology) as portal:
         check = subprocess.run(
-            [sys.executable, "-m", "nfvportal.supervise.check", "--url", portal.url],
+            [sys.executable, "-m", "nfvportal.server.check", "--url", portal.url],
             cwd=IMPORT_ROOT, env={**portal.environment, "NFV_CHECK_PASSWORD": portal.password},
             text=True, capture_output=True, timeout=600, check=False,
         )  # fmt: skip

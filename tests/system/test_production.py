@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.supervise import installation
-from nfvportal.supervise.check import RoundTrip
-from nfvportal.supervise.installation import NGINX, TLS, UNITS, WEB_PORTS, Server, files_of
-from nfvportal.supervise.setup import tool_path
-from nfvportal.supervise.tether import tether
+from nfvportal.server import installation
+from nfvportal.server.check import RoundTrip
+from nfvportal.server.installation import NGINX, TLS, UNITS, WEB_PORTS, Server, files_of
+from nfvportal.server.setup import tool_path
+from nfvportal.server.tether import tether
 from tests import CHECKOUT
 from tests.bed.client import Operator
 from tests.bed.portal import WholePortal, whole_portal
@@ -158,8 +158,8 @@ def test_deployment_check_is_clean(machine: Machine) -> None:
 
 AGENTS = int(os.environ.get("NFV_AGENTS", examples(60)))  # 1000 work too, and take two minutes more
 DEVICES = f"""
-from nfvportal.inventory.models import Device, Site
-from nfvportal.inventory.services import TOKEN_PREFIX, token_hash
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.services import TOKEN_PREFIX, token_hash
 site = Site.objects.create(name="fleet")
 tokens = {{f"gw-{{number}}": TOKEN_PREFIX + f"{{number:040}}" for number in range({AGENTS})}}
 Device.objects.bulk_create(
@@ -265,8 +265,8 @@ def test_a_full_disk_is_told_on_every_page_and_costs_no_event(
 
 
 SITES = """
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.models import Site
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import Site
 print(
     Site.objects.filter(name__startswith="site-").count(),
     AuditEntry.objects.filter(subject__startswith="site-").count(),
@@ -280,7 +280,10 @@ def test_a_backup_under_load_is_the_same_portal_on_another_machine(
     operator.post("inventory/sites/", {"name": "lyon"})
     device = operator.post("inventory/devices/", {"name": "gw", "site": "lyon", "kind": "gateway"})
     token = operator.post(f"inventory/devices/{device['id']}/rotate-token/", {})["token"]
-    look = "from nfvportal.inventory.services import device_authenticate; from nfvportal.accounts.sealing import {}"
+    look = (
+        "from nfvportal.portal.inventory.services import device_authenticate; "
+        "from nfvportal.portal.accounts.sealing import {}"
+    )
     sealed = machine.portal.manage(
         "shell", "-v", "0", "-c", f"{look.format('seal')}; print(seal('secret'))"
     ).strip()

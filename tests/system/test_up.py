@@ -5,9 +5,9 @@ import signal
 import socket
 from pathlib import Path
 
-from nfvportal.supervise.janitor import live_groups
-from nfvportal.supervise.locks import supervisor_pid
-from nfvportal.supervise.processes import web_lives
+from nfvportal.server.janitor import live_groups
+from nfvportal.server.locks import supervisor_pid
+from nfvportal.server.processes import web_lives
 from tests.bed.portal import WholePortal, portal_environment, portal_folder
 
 WORKERS = {"worker-control", "worker-engine", "worker-jobs", "worker-notices"}

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from nfvportal.supervise.check import CheckError
+from nfvportal.server.check import CheckError
 from tests.bed.agents import new_bed
 from tests.bed.faults import black_hole, dropped, portal_down
 from tests.bed.internet import HOSTS, OTHER_BRANCH, SHOP, WEB, company

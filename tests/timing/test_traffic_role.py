@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.traffic.role import Traffic
-from nfvportal.lib.errors import InvalidInputError
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.nfvportal.lab.traffic.loopback import ADDRESS, free_port, item
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import django
 
-from nfvportal.inputs.documents import write_document
+from nfvportal.common.inputs.documents import write_document
 from tools.reference.markdown import UndocumentedError
 from tools.reference.sources import ROOT
 
@@ -51,7 +51,7 @@ def update(*, is_check: bool) -> list[str]:
 
 def _text(name: str) -> str:
     if name == SCHEMA:
-        return write_document(resolve_name("nfvportal.config.schema:config_schema")(), "json")
+        return write_document(resolve_name("nfvportal.portal.config.schema:config_schema")(), "json")
     return "\n\n".join([*resolve_name(PAGES[name])(), NOTICE]) + "\n"
 
 

@@ -3,8 +3,8 @@
 from collections.abc import Iterator, Sequence
 from typing import Final, get_args
 
-from nfvportal.linux.allocation import PLUGIN_POOLS, Block, Space
-from nfvportal.linux.numbers import BUILT_IN, OWN_PROTOCOLS
+from nfvportal.datapath.linux.allocation import PLUGIN_POOLS, Block, Space
+from nfvportal.datapath.linux.numbers import BUILT_IN, OWN_PROTOCOLS
 from tools.reference.markdown import UndocumentedError, table
 
 INTRO: Final = """\

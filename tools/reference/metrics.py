@@ -8,7 +8,7 @@ from unittest import mock
 from django.core.exceptions import EmptyResultSet
 from django.db.models.sql.compiler import SQLCompiler
 
-from nfvportal.health.metrics import network_families
+from nfvportal.portal.runtime.health.metrics import network_families
 from tools.reference.markdown import codes, sentence, table
 from tools.reference.sources import modules_matching
 
@@ -24,7 +24,7 @@ scrape_configs:
     static_configs: [{targets: ["portal.example.net"]}]
 ```
 
-The package has example alerting rules in `nfvportal/health/prometheus_rules.yml`. Agents export no metrics."""
+The package has example alerting rules in `nfvportal/portal/runtime/health/prometheus_rules.yml`. Agents export no metrics."""
 NETWORK: Final = "These come from the database at each scrape. Use them for dashboards and alerts."
 PROCESS: Final = """\
 These are totals of all web and worker processes on [all servers](../servers.md), so every server returns the same values. Do not sum

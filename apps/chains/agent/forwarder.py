@@ -29,15 +29,15 @@ from apps.chains.agent.shared.runs import Device
 from apps.chains.agent.shared.saved_tables import tables_save, tables_take
 from apps.chains.engine.plane.shim import ETHER_TYPE, PROTOCOL_VERSION, Malformed, shim_decode
 from apps.chains.formats.device_spec import FABRIC_MTU
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.mapped_files import release_startup_memory
-from nfvportal.linux.realtime import use_precedence
-from nfvportal.linux.syscalls import wait_precisely
-from nfvportal.plane.bundles import Neighbours, hello, is_bundle
-from nfvportal.plane.frame_ring import RingSocket
-from nfvportal.plane.jit.builds import wait_until_ready
-from nfvportal.plane.jit.kernels import load_all
-from nfvportal.plane.packet_socket import PacketSocket, mtu_ensure
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.mapped_files import release_startup_memory
+from nfvportal.datapath.linux.realtime import use_precedence
+from nfvportal.datapath.linux.syscalls import wait_precisely
+from nfvportal.datapath.plane.bundles import Neighbours, hello, is_bundle
+from nfvportal.datapath.plane.frame_ring import RingSocket
+from nfvportal.datapath.plane.jit.builds import wait_until_ready
+from nfvportal.datapath.plane.jit.kernels import load_all
+from nfvportal.datapath.plane.packet_socket import PacketSocket, mtu_ensure
 
 REPORT_EVERY_S: Final = 1.0
 PLANES: Final[Mapping[str, Callable[[PlaneContext], Plane[Any]]]] = {

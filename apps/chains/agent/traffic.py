@@ -15,9 +15,9 @@ from typing import Any, Final
 from apps.chains.engine.packets.capture_file import read_pcap
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lib.checks import text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.packet_socket import PacketSocket, received_by
+from nfvportal.common.checks import text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.plane.packet_socket import PacketSocket, received_by
 
 REPORT_EVERY_S: Final = 1.0
 ROUND_S: Final = 0.005

@@ -5,7 +5,7 @@ from typing import Any
 from rest_framework import serializers
 
 from apps.chains.selectors.alerts import alert_data
-from nfvportal.events.models import Event
+from nfvportal.portal.events.models import Event
 
 
 class NfAlertSerializer(serializers.Serializer[Event]):

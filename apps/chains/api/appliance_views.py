@@ -8,10 +8,10 @@ from rest_framework import serializers
 
 from apps.chains.models import Appliance
 from apps.chains.services.appliances import EDITABLE, appliance_delete, appliance_save
-from nfvportal.inventory.models import Device
-from nfvportal.rest.permissions import ViewerReadsAdminWrites
-from nfvportal.rest.strict import StrictModelSerializer
-from nfvportal.rest.views import EditViewSet
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.rest.permissions import ViewerReadsAdminWrites
+from nfvportal.portal.web.rest.strict import StrictModelSerializer
+from nfvportal.portal.web.rest.views import EditViewSet
 
 
 class ApplianceSerializer(StrictModelSerializer):

@@ -16,12 +16,12 @@ from apps.chains.api.plan_views import JOB_ANSWER
 from apps.chains.models import AttachmentPoint
 from apps.chains.services import rollouts
 from apps.chains.services.attachments import EDITABLE, attachment_delete, attachment_save
-from nfvportal.inventory.models import Device
-from nfvportal.jobs import stages
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.rest.permissions import ViewerReadsAdminWrites
-from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
-from nfvportal.rest.views import EditViewSet, accepted
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs import stages
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.web.rest.permissions import ViewerReadsAdminWrites
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
+from nfvportal.portal.web.rest.views import EditViewSet, accepted
 
 
 def _texts(name: str) -> serializers.ListField:

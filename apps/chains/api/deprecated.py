@@ -9,9 +9,9 @@ from rest_framework import serializers
 
 from apps.chains.events import ALARM_KINDS
 from apps.chains.selectors import chain_alarm_data, chain_alarm_list
-from nfvportal.alarms.models import Alarm
-from nfvportal.rest.strict import text_filter
-from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.web.rest.strict import text_filter
+from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
 
 
 class ChainAlarmSerializer(serializers.Serializer[Alarm]):

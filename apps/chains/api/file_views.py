@@ -22,9 +22,9 @@ from apps.chains.formats.export import CONTENT_TYPES, FORMATS, chain_export
 from apps.chains.mapping import definition_shown
 from apps.chains.services.analysis import pairs_analyse
 from apps.chains.services.chains import chain_create, definition_check
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.problems import CONTENT_TYPE, problem
-from nfvportal.rest.strict import check_filters, choice_filter
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.web.rest.problems import CONTENT_TYPE, problem
+from nfvportal.portal.web.rest.strict import check_filters, choice_filter
 
 
 class ChainFiles(GenericViewSet[Any]):

@@ -9,7 +9,7 @@ from rest_framework.response import Response
 from rest_framework.views import APIView
 
 from apps.chains.selectors.nf_reports import installed_types
-from nfvportal.rest.strict import check_filters
+from nfvportal.portal.web.rest.strict import check_filters
 
 
 class RunningNfSerializer(serializers.Serializer[Any]):

@@ -8,7 +8,7 @@ from rest_framework import serializers
 from apps.chains.events import PLACEMENT_KINDS
 from apps.chains.models import ChainPlacement
 from apps.chains.selectors import placement_data, placement_summary
-from nfvportal.rest.strict import StrictSerializer
+from nfvportal.portal.web.rest.strict import StrictSerializer
 
 REFUSALS = ["slo", "pin", "single", "link", "capacity"]
 

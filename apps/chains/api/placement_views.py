@@ -16,7 +16,7 @@ from apps.chains.api.placement_serializers import (
 from apps.chains.api.plan_views import JOB_ANSWER, started
 from apps.chains.models import ChainPlacement
 from apps.chains.services.placements import placement_ask_parse
-from nfvportal.rest.views import ReadViewSet
+from nfvportal.portal.web.rest.views import ReadViewSet
 
 
 class PlacementViewSet(ReadViewSet):

@@ -30,12 +30,12 @@ from apps.chains.models import Chain, Deployment, Plan
 from apps.chains.selectors.ended_connections import ended_by
 from apps.chains.services import deployments
 from apps.chains.services.plans import plan_what_if
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.problems import ConflictError
-from nfvportal.rest.strict import check_filters, text_filter, whole_filter
-from nfvportal.rest.views import ReadViewSet, accepted
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.web.rest.problems import ConflictError
+from nfvportal.portal.web.rest.strict import check_filters, text_filter, whole_filter
+from nfvportal.portal.web.rest.views import ReadViewSet, accepted
 
 CHAIN_FILTER = [OpenApiParameter("chain", OpenApiTypes.STR, description="chain name")]
 JOB_ANSWER = {202: OpenApiResponse(JobSerializer)}

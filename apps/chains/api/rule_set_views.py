@@ -16,14 +16,14 @@ from apps.chains.api.plan_views import JOB_ANSWER
 from apps.chains.models import RuleSet, RuleSetVersion, SignatureOverride
 from apps.chains.selectors.rule_sets import version_list
 from apps.chains.services import rule_sets
-from nfvportal.inputs.text import check_size
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.jobs.models import Job
-from nfvportal.rest.permissions import AdminOnly, ViewerReadsAdminWrites, ViewerReadsOperatorWrites
-from nfvportal.rest.problems import ConflictError
-from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
-from nfvportal.rest.views import EditViewSet, ReadViewSet, accepted
+from nfvportal.common.inputs.text import check_size
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.web.rest.permissions import AdminOnly, ViewerReadsAdminWrites, ViewerReadsOperatorWrites
+from nfvportal.portal.web.rest.problems import ConflictError
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
+from nfvportal.portal.web.rest.views import EditViewSet, ReadViewSet, accepted
 
 
 class RuleSetSerializer(StrictModelSerializer):

@@ -22,7 +22,7 @@ from apps.chains.selectors import (
 )
 from apps.chains.services.calibration import comparison_of
 from apps.chains.services.nf_types import nf_type_parse
-from nfvportal.rest.strict import StrictSerializer
+from nfvportal.portal.web.rest.strict import StrictSerializer
 
 STATE_SCOPES = [scope.value for scope in StateScope]
 FLAGS = [flag.value for flag in Flag]

@@ -27,9 +27,9 @@ from apps.chains.api.serializers import (
 from apps.chains.models import Chain, ChainRevision, NfType
 from apps.chains.selectors.alerts import alert_list
 from apps.chains.services import chains, nf_types
-from nfvportal.rest.entity_tags import check_match
-from nfvportal.rest.strict import check_filters
-from nfvportal.rest.views import ReadViewSet
+from nfvportal.portal.web.rest.entity_tags import check_match
+from nfvportal.portal.web.rest.strict import check_filters
+from nfvportal.portal.web.rest.views import ReadViewSet
 
 IF_MATCH = OpenApiParameter(
     "If-Match",

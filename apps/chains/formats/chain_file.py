@@ -20,7 +20,9 @@ from apps.chains.formats.definition import (
     type_slug,
 )
 from apps.chains.formats.plan_json import profile_parse
-from nfvportal.inputs.documents import (
+from nfvportal.common.checks import fields_of, number_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import (
     Converter,
     Document,
     DocumentError,
@@ -30,8 +32,6 @@ from nfvportal.inputs.documents import (
     read_document,
     write_document,
 )
-from nfvportal.lib.checks import fields_of, number_of, text_of
-from nfvportal.lib.errors import InvalidInputError
 
 FILE_MAX_CHARS: Final = 262_144
 DEPTH_MAX: Final = 16

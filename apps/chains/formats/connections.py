@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from nfvportal.inputs.records import items, record, whole
-from nfvportal.lib.checks import flag_of
-from nfvportal.linux.trace_records import Packet
+from nfvportal.common.checks import flag_of
+from nfvportal.common.inputs.records import items, record, whole
+from nfvportal.datapath.linux.trace_records import Packet
 
 MAX_LISTED: Final = 500
 

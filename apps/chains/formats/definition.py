@@ -29,10 +29,10 @@ from apps.chains.formats.user_values import (
     params_normalised,
     ports_of,
 )
-from nfvportal.inputs.notations import list_items
-from nfvportal.inputs.values import parse_choice
-from nfvportal.lib.checks import fields_of, list_of, nested_at_most, number_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import fields_of, list_of, nested_at_most, number_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.notations import list_items
+from nfvportal.common.inputs.values import parse_choice
 from nfvportal.sdk.nf_parameters import Schema, checked_params
 
 # Enough for an IDS with 1,000 signatures.

@@ -24,8 +24,10 @@ from apps.chains.engine.plane.operators import (
 )
 from apps.chains.engine.plane.segments import Segment
 from apps.chains.engine.plane.shim import EPOCH_MAX, PATH_MAX
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inputs.records import (
+from nfvportal.common.checks import flag_of, object_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.common.inputs.records import (
     OMIT,
     Reader,
     address,
@@ -40,8 +42,6 @@ from nfvportal.inputs.records import (
     text,
     whole,
 )
-from nfvportal.lib.checks import flag_of, object_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
 
 FABRIC_MTU: Final = 1600
 PATHS_MAX: Final = 128

@@ -18,7 +18,7 @@ from apps.chains.engine.openflow.steering import GROUP_FIRST, PRIORITY, cookie_o
 from apps.chains.engine.plane.steering import Group, switch_groups
 from apps.chains.formats.chain_file import chain_file_write
 from apps.chains.formats.definition import Definition, MatchJson
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 FORMATS: Final = ("yaml", "tosca", "networking-sfc")
 CONTENT_TYPES: Final = {

@@ -23,9 +23,9 @@ from apps.chains.formats.chain_file import (
 from apps.chains.formats.definition import Definition, KnownType, chain_of, definition_parse, servers_parse
 from apps.chains.formats.plan_json import servers_from_json
 from apps.chains.formats.planning import SERVERS_DEFAULT, known_types
-from nfvportal.inputs.documents import Document
-from nfvportal.lib.checks import fields_of, list_of, number_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import fields_of, list_of, number_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import Document
 
 FILE_MAX_CHARS: Final = 4_194_304
 _OF_ONE: Final = (*Definition.__annotations__, "weight")

@@ -12,8 +12,8 @@ from apps.chains.engine.placement.answer import Spot
 from apps.chains.engine.placement.planner import DEMANDS_MAX
 from apps.chains.engine.placement.values import PlacedChain, Placement, PlacementTask
 from apps.chains.formats.plan_json import JsonObject
-from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 
 INSTANCES_MAX: Final = 100_000
 BUCKETS_MAX: Final = 1024

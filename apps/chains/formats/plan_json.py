@@ -29,7 +29,7 @@ from apps.chains.engine.plane.return_path import functions_back
 from apps.chains.engine.planning.cautions import cautions_of
 from apps.chains.engine.profiles import UNDECLARED, ActionProfile, Flag, StateScope
 from apps.chains.formats.definition import service_parse
-from nfvportal.lib.checks import choice_of, fields_of, flag_of, list_of, text_of
+from nfvportal.common.checks import choice_of, fields_of, flag_of, list_of, text_of
 
 JsonObject = dict[str, Any]
 _FIELD_NAMES: Final = tuple(field.value for field in Field)

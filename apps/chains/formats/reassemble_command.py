@@ -15,9 +15,9 @@ from apps.chains.engine.packets.capture_file import PCAP_HEADER, ethernet_frame,
 from apps.chains.engine.packets.capture_records import Record, read_records
 from apps.chains.engine.streams.counters import COUNTERS, PROBLEMS
 from apps.chains.engine.streams.reassembler import Limits, Reassembler
-from nfvportal.inputs.captures import open_capture
-from nfvportal.inputs.compression import DamagedStreamError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.captures import open_capture
+from nfvportal.common.inputs.compression import DamagedStreamError
 
 HELP: Final = "Rewrite each Multipath TCP connection in a capture as one plain TCP connection."
 DONE, FAILED, PARTLY = 0, 1, 3

@@ -19,9 +19,9 @@ from apps.chains.engine.programs.rule_text import (
     sid_of,
     with_action,
 )
-from nfvportal.inputs.compression import open_expanded
-from nfvportal.inputs.text import check_size, decode
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.compression import open_expanded
+from nfvportal.common.inputs.text import check_size, decode
 
 TEXT_BYTES_MAX: Final = 200_000_000
 _INDENTED: Final = re.compile(r"^[ \t]+(?=(?:alert|drop|pass|reject\w*)[ \t]+\S[^(\n]*\()", re.MULTILINE)

@@ -5,7 +5,9 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from apps.chains.engine.nfs.settings import PROTOCOLS
-from nfvportal.inputs.values import (
+from nfvportal.common.checks import flag_of, number_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import (
     MAX_PORT,
     parse_flag,
     parse_number,
@@ -14,8 +16,6 @@ from nfvportal.inputs.values import (
     quoted,
     split_list,
 )
-from nfvportal.lib.checks import flag_of, number_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
 
 FLAG_PARAMS: Final = ("is_stateful", "is_ignoring_case", "is_varying")
 _PACKET_RATE: Final = re.compile(r"(.*[0-9]) ?([kKMG]?) ?(?:pps|p/s|packets/s)?")

@@ -10,10 +10,10 @@ from apps.chains.services import deployments, holds
 from apps.chains.services.calibration import active_deployment
 from apps.chains.services.deployment_requests import DEPLOY, REMOVE, runnable_check
 from apps.chains.services.scaling import scaled_plan
-from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictError
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import ActionResult, Caller, StateConflictError
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.services import job_start
 
 APPLY: Final = "chains.apply"
 

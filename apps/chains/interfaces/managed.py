@@ -16,11 +16,11 @@ from apps.chains.services.analysis import types_of
 from apps.chains.services.deployment_requests import functions_check
 from apps.chains.services.managed import managed_ensure, managed_release
 from apps.chains.services.places import Place
-from nfvportal.accounts.sealing import without_secrets
-from nfvportal.interfaces.contract import ActionResult, Caller
-from nfvportal.inventory.models import Site
-from nfvportal.lib.checks import number_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import number_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import without_secrets
+from nfvportal.portal.interfaces.contract import ActionResult, Caller
+from nfvportal.portal.inventory.models import Site
 
 # For a chain that skips the site's chain: above the default of 0, but an operator can still outrank it.
 PRIORITY: Final = 50

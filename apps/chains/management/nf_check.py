@@ -11,9 +11,9 @@ from apps.chains.engine.packages.conformance import ConformanceCheck, packets_fo
 from apps.chains.engine.packages.loading import HANG_S, START_WITHIN_S, load_class
 from apps.chains.engine.packets.capture_file import ethernet_frame
 from apps.chains.engine.packets.capture_records import read_records
-from nfvportal.inputs.captures import open_capture
-from nfvportal.inputs.compression import DamagedStreamError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.captures import open_capture
+from nfvportal.common.inputs.compression import DamagedStreamError
 from nfvportal.sdk.nf_parameters import checked_params, example_params
 
 CAPTURE_BYTES_MAX: Final = 1 << 32

@@ -14,10 +14,10 @@ from apps.chains.agent.server.installed_types import TypeScanner, name_error
 from apps.chains.engine.packages.loading import package_entry_points
 from apps.chains.formats.definition import params_parse
 from apps.chains.management.nf_scaffold import write_package
-from nfvportal.inputs.documents import DOCUMENT_MAX_BYTES, read_document
-from nfvportal.inputs.text import read_bytes
-from nfvportal.lib.checks import whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import DOCUMENT_MAX_BYTES, read_document
+from nfvportal.common.inputs.text import read_bytes
 from nfvportal.sdk.nf_parameters import example_params
 
 HELP: Final = "Create, check and list network function types."

@@ -6,7 +6,7 @@ from string import Template
 from typing import Final
 
 from apps.chains.agent.server.installed_types import name_error
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 _TEMPLATES: Final = Path(__file__).with_name("nf_template")
 

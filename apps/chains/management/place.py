@@ -22,11 +22,11 @@ from apps.chains.formats.placement_file import (
 from apps.chains.formats.placement_json import before_parse, placement_to_json
 from apps.chains.formats.placement_text import placement_lines
 from apps.chains.formats.plan_json import servers_from_json
-from nfvportal.inputs.documents import DOCUMENT_MAX_BYTES, read_document
-from nfvportal.inputs.text import read_bytes
-from nfvportal.inputs.values import parse_number
-from nfvportal.lib.checks import number_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import number_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import DOCUMENT_MAX_BYTES, read_document
+from nfvportal.common.inputs.text import read_bytes
+from nfvportal.common.inputs.values import parse_number
 
 
 def place_arguments(parser: CommandParser) -> None:

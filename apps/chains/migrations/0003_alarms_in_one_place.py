@@ -1,11 +1,11 @@
-"""Alarms of chains move to ``nfvportal.alarms``, open and closed ones alike.
+"""Alarms of chains move to ``nfvportal.portal.alarms``, open and closed ones alike.
 
 Drift is no longer raised or cleared as an alarm, so an open one expires.
 """
 
 from django.db import migrations
 
-from nfvportal.alarms.migrations._earlier import alarm_fields, alarms_store
+from nfvportal.portal.alarms.migrations._earlier import alarm_fields, alarms_store
 
 
 def carry_over(apps, schema_editor):

@@ -4,7 +4,7 @@ from django.apps.registry import Apps
 from django.db import migrations
 from django.db.backends.base.schema import BaseDatabaseSchemaEditor
 
-from nfvportal.accounts.sealing import with_open_secrets, with_sealed_secrets
+from nfvportal.portal.accounts.sealing import with_open_secrets, with_sealed_secrets
 
 
 def secrets_seal(apps: Apps, schema_editor: BaseDatabaseSchemaEditor) -> None:

@@ -49,10 +49,10 @@ from apps.chains.models import (
 from apps.chains.selectors.attachments import deployments_beside
 from apps.chains.selectors.hidden_sources import hidden_source_warnings
 from apps.chains.specs import TRACKING_SINCE
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import about_filter, alarm_list
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import about_filter, alarm_list
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 
 ALARMS_SHOWN = 20
 HISTORY_WINDOW = timedelta(minutes=5)

@@ -7,9 +7,9 @@ from django.db.models import QuerySet
 from apps.chains.engine.streams.reassembler import Limits
 from apps.chains.events import AlertData
 from apps.chains.models import Chain
-from nfvportal.events.models import Event
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.schema import FLOW, checked_fields
+from nfvportal.portal.events.models import Event
 
 ALERT: Final = "chains.nf_alert"
 SUPPRESSED: Final = "chains.nf_alerts_suppressed"

@@ -17,10 +17,10 @@ from apps.chains.models import (
     ServerReport,
 )
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.inputs.records import write_record
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.inventory.standby import active_machine
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import write_record
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.inventory.standby import active_machine
 
 
 class ApplianceRow(NamedTuple):

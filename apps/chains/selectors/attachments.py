@@ -11,9 +11,9 @@ from apps.chains.mapping import planned_chain
 from apps.chains.models import Deployment, Plan
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of, is_combined
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.inventory.standby import active_status
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.standby import active_status
 
 
 def classifier_for(definition: Definition) -> Device:

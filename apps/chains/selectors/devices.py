@@ -8,10 +8,10 @@ from django.db.models import Q, QuerySet
 
 from apps.chains.models import AttachmentPoint
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, SWITCH_ROLE, attachment_of, is_combined
-from nfvportal.events.models import Event
-from nfvportal.inventory.answers import Answer, AnswerWord, answers_of
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.inventory.standby import active_ids
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.answers import Answer, AnswerWord, answers_of
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.inventory.standby import active_ids
 
 ROLE_TITLES: Final = {
     CLASSIFIER_ROLE: "Classifier",

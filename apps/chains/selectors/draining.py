@@ -3,7 +3,7 @@
 from apps.chains.engine.hybrid import leaves
 from apps.chains.mapping import instance_name, planned_chain, planned_routes
 from apps.chains.models import Deployment, Plan, ServerReport
-from nfvportal.inventory.standby import active_ids
+from nfvportal.portal.inventory.standby import active_ids
 
 
 def draining_count(plan: Plan) -> int:

@@ -13,12 +13,12 @@ from apps.chains.models import NfType, Plan
 from apps.chains.selectors.attachments import classifier_of_plan, deployments_beside
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
 from apps.chains.specs import CLASSIFIER_ROLE, TRACKING_SINCE, matches_of
-from nfvportal.inputs.records import record
-from nfvportal.inventory.agent_messages import NoAnswerError, Question
-from nfvportal.inventory.standby import active_machine
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.trace_records import Packet
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import record
+from nfvportal.datapath.linux.trace_records import Packet
+from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
+from nfvportal.portal.inventory.standby import active_machine
 
 
 class _Direction:

@@ -6,7 +6,7 @@ from typing import Final
 from apps.chains.engine.packets import packet as frames
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import ACK, ECHO_REPLY_6
-from nfvportal.linux.trace_records import Packet
+from nfvportal.datapath.linux.trace_records import Packet
 
 # The implementations whose decision about a first packet follows from its headers.
 HEADER_ONLY: Final = ("firewall", "nat", "load_balancer", "monitor", "header_enrichment", "waiter")

@@ -6,8 +6,8 @@ from ipaddress import ip_address, ip_network
 
 from apps.chains.mapping import planned_chain, rule_of
 from apps.chains.models import NfType, Plan
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.site_networks import denied_sources
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.site_networks import denied_sources
 
 
 def hidden_source_warnings(plan: Plan, gateway: Device) -> Iterator[str]:

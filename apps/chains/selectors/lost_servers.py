@@ -17,8 +17,8 @@ from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.mapping import planned_routes, planned_table
 from apps.chains.models import Deployment, HopLatest, LatencySample
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.inventory.standby import active_status
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.inventory.standby import active_status
 
 LOSS_WINDOW: Final = timedelta(seconds=30)
 # A lost packet is reported up to 3 s after it was sent, and a healthy server's report can lag by about as much.

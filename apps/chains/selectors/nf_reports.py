@@ -13,8 +13,8 @@ from apps.chains.formats.definition import settings_check
 from apps.chains.models import Appliance, NfType, RuleSet
 from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device
 
 _LEGACY = [
     {"name": name, "kind": "built-in", "source": "", "error": "", "declaration": ""}

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from django.db.models import Exists, OuterRef, Q, QuerySet
 
 from apps.chains.models import Deployment, DeploymentStatus, ManagedChain, Plan
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 
 def unsettled_chains() -> QuerySet[ManagedChain]:

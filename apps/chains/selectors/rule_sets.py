@@ -6,7 +6,7 @@ from typing import Any, Final
 from django.db.models import Prefetch, QuerySet
 
 from apps.chains.models import Chain, Deployment, RuleSet, RuleSetVersion
-from nfvportal.jobs.models import Job
+from nfvportal.portal.jobs.models import Job
 
 JOB: Final = "chains.rule_set"
 

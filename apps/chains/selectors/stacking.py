@@ -9,7 +9,7 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.mapping import rule_of
 from apps.chains.models import Chain, Deployment
 from apps.chains.specs import can_stack
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,9 +15,9 @@ from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySampl
 from apps.chains.selectors.reservations import unsettled_chains
 from apps.chains.selectors.stacking import Stacking, live_rules, stackings
 from apps.chains.specs import CLASSIFIER_ROLE
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.inventory.standby import active_status
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.inventory.standby import active_status
 
 _FAULTS = ("chains.packets_lost", "chains.not_attached")
 

@@ -11,12 +11,12 @@ from django.utils import timezone
 
 from apps.chains.models import ChainMinute, Deployment, DeploymentStatus
 from apps.chains.selectors.alerts import ALERT, alert_data
-from nfvportal.accounts.access import AnyUser, Role, has_role
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Site
-from nfvportal.pages.durations import duration_text
 from nfvportal.plugins import Cell, Finding, Period, Series, SiteHistory, SitePanel, Track
 from nfvportal.plugins.timeline import Mark, minute_runs
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.web.pages.durations import duration_text
 
 # A minute is overloaded from this share and number of lost packets, or this mean of the seconds' p99 latency.
 LOST_SHARE, LOST_COUNT, LATENCY_US = 0.01, 20, 100_000

@@ -11,11 +11,11 @@ from apps.chains.mapping import definition_of, planned_chain
 from apps.chains.models import Chain, Deployment, DeploymentStatus, HopLatest, LatencySample
 from apps.chains.selectors.stacking import Stacking, live_rules, stackings
 from apps.chains.specs import writes_checked
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import alarm_list
-from nfvportal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import alarm_list
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 
 SLO_MISSED: Final = "chains.slo_missed"
 FUNCTION_SILENT: Final = "chains.function_silent"

@@ -20,8 +20,8 @@ from apps.chains.selectors import (
     plan_summary,
 )
 from apps.chains.selectors.alerts import alert_data
-from nfvportal.events.models import Event
-from nfvportal.live.publish import publish
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.web.live.publish import publish
 
 LIST_TOPIC = "chains"
 

@@ -18,12 +18,12 @@ from apps.chains.models import Appliance, Chain, NfType
 from apps.chains.selectors.appliances import deployments_using
 from apps.chains.services.nf_types import appliance_declaration
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.ports import ports_check
-from nfvportal.inventory.services import Actor, fields_clean, validation_reported
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import PortUse
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.ports import ports_check
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
 EDITABLE: Final = (
     "name", "nf_type", "kind", "device", "lan_interface", "wan_interface",

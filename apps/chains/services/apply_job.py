@@ -17,10 +17,10 @@ from apps.chains.mapping import planned_chain
 from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
 from apps.chains.services import deployments
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE
-from nfvportal.events.models import Event
-from nfvportal.inventory.standby import active_ids, standbys_with
-from nfvportal.jobs.runner import JobCancelled, JobHandle
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.standby import active_ids, standbys_with
+from nfvportal.portal.jobs.runner import JobCancelled, JobHandle
 
 # Devices answer within a second; a server that starts a dozen processes on a busy machine takes some.
 INSTALL_WITHIN_S: Final = 60.0

@@ -14,15 +14,15 @@ from apps.chains.formats.device_spec import MAC_ADDRESS, OTHER_INTERFACES_MAX
 from apps.chains.models import Appliance, AttachmentMode, AttachmentPoint, Deployment, FailurePolicy
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of
 from apps.chains.standby import peers_mark
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.events.models import Event
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device, Interface, LinkKind
-from nfvportal.inventory.services import Actor, entity_save, fields_clean, validation_reported
-from nfvportal.lib.checks import list_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device, Interface, LinkKind
+from nfvportal.portal.inventory.services import Actor, entity_save, fields_clean, validation_reported
 
 EDITABLE: Final = (
     "mode",

@@ -32,8 +32,8 @@ from apps.chains.models import Deployment, HopLatest, LatencySample
 from apps.chains.selectors.draining import busy_route_count
 from apps.chains.services.telemetry_rows import LATENCY_MAX_US
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 
 RECENT_KEPT: Final = 15
 SAMPLES_MIN: Final = 5

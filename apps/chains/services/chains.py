@@ -16,10 +16,10 @@ from apps.chains.selectors import chain_get
 from apps.chains.selectors.nf_reports import params_check
 from apps.chains.services.analysis import types_of
 from apps.chains.services.announcements import announce_chain, announce_removed
-from nfvportal.accounts.sealing import with_kept_secrets, with_sealed_secrets
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import with_kept_secrets, with_sealed_secrets
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
 
 Actor = AbstractBaseUser | AnonymousUser | None
 # Called with the locked row before anything is written; raises when it is not the version that the caller read.

@@ -24,13 +24,13 @@ from apps.chains.services.deployments import CHANGING
 from apps.chains.services.holds import hold_reasons
 from apps.chains.services.plans import plan_make
 from apps.chains.specs import CLASSIFIER_ROLE
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.models import DeviceStatus
-from nfvportal.inventory.standby import active_machine
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.models import DeviceStatus
+from nfvportal.portal.inventory.standby import active_machine
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
 
 DEPLOY: Final = "chains.deploy"
 REMOVE: Final = "chains.remove"

@@ -29,16 +29,16 @@ from apps.chains.services.announcements import announce_deployment
 from apps.chains.services.chains import Actor, name_of
 from apps.chains.services.holds import hold_reasons
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, SWITCH_ROLE, is_combined, servers_of
-from nfvportal.audit.services import audit_record
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.answers import AnswerWord
-from nfvportal.inventory.desired_states import devices_mark, roles_mark
-from nfvportal.inventory.models import DeviceStatus, Interface
-from nfvportal.inventory.standby import active_answers, active_machine
-from nfvportal.jobs.each import for_each
-from nfvportal.jobs.models import Job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.manifest import EventSeverity
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.inventory.answers import AnswerWord
+from nfvportal.portal.inventory.desired_states import devices_mark, roles_mark
+from nfvportal.portal.inventory.models import DeviceStatus, Interface
+from nfvportal.portal.inventory.standby import active_answers, active_machine
+from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.jobs.models import Job
 
 CHANGING = (DeploymentStatus.PENDING, DeploymentStatus.APPLYING)
 _PROGRESS = (False, None, True)

@@ -10,12 +10,12 @@ from apps.chains.events import AlertData
 from apps.chains.models import Chain
 from apps.chains.selectors.alerts import alert_data
 from apps.chains.services.alarms import key_of
-from nfvportal.alarms.services import alarm_report
-from nfvportal.events.models import Event
-from nfvportal.events.services import event_publish
-from nfvportal.interfaces.contract import Caller, NotProvidedError, StateConflictError
-from nfvportal.interfaces.services import action_run, query_run
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.services import alarm_report
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.interfaces.contract import Caller, NotProvidedError, StateConflictError
+from nfvportal.portal.interfaces.services import action_run, query_run
 
 SIGNATURE_MATCHED: Final = "chains.signature_matched"
 SUBFLOWS_NAMED: Final = 4

@@ -9,8 +9,8 @@ from apps.chains.services.calibration import Measured, active_deployment, chain_
 from apps.chains.services.deployments import CHANGING
 from apps.chains.services.holds import hold_reasons
 from apps.chains.services.plans import plan_anew
-from nfvportal.events.services import event_publish
-from nfvportal.jobs.services import job_start
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.jobs.services import job_start
 
 # Within the band around the newest plan nothing happens: a proposal is made for its new figures, so it does not repeat.
 RATE_BAND: Final = (0.7, 1.4)

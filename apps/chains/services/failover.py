@@ -23,17 +23,17 @@ from apps.chains.services.deployments import CHANGING, ChainBusyError, change_ch
 from apps.chains.services.nf_health import APPLIANCE_DOWN
 from apps.chains.services.plans import plan_without_servers
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
 from nfvportal.celery import app
-from nfvportal.events.models import Event
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.standby import active_answers
-from nfvportal.jobs.each import for_each
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.standby import active_answers
+from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
 
 JOB: Final = "chains.failover"
 # Both an event and an alarm.

@@ -7,11 +7,11 @@ from apps.chains.models import Chain, Deployment, DeploymentStatus, FailurePolic
 from apps.chains.selectors.devices import attachment_errors
 from apps.chains.services.alarms import key_of
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.inventory.answers import AnswerWord
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.inventory.standby import active_answers, active_ids, active_machine, active_status
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.inventory.answers import AnswerWord
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.inventory.standby import active_answers, active_ids, active_machine, active_status
 
 PACKETS_LOST: Final = "chains.packets_lost"
 NOT_ATTACHED: Final = "chains.not_attached"

@@ -24,13 +24,13 @@ from apps.chains.services.chains import Actor, chain_create, chain_delete, chain
 from apps.chains.services.deployments import ChainBusyError, change_check, devices_follow, plan_check
 from apps.chains.services.places import Place
 from apps.chains.services.plans import plan_save
-from nfvportal.events.services import event_publish
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.jobs.each import for_each
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
 
 JOB: Final = "chains.converge"
 _LOCK: Final = 0x6368  # "ch", apart from other advisory locks

@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.inventory.models import Device
 
 MANIFEST_INVALID: Final = "chains.manifest_invalid"
 

@@ -10,10 +10,10 @@ from apps.chains.models import Chain, ServerReport
 from apps.chains.selectors.ownership import own_instances
 from apps.chains.services.alarms import key_of
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 
 APPLIANCE_DOWN: Final = "chains.appliance_down"
 # The message in a report -> its alarm.

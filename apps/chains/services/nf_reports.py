@@ -13,11 +13,11 @@ from apps.chains.services.alarms import key_of
 from apps.chains.services.manifest_alarms import manifest_alarm_update
 from apps.chains.services.nf_types import declared_fields, nf_type_create, nf_type_update, profiles_follow
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.alarms.services import alarm_report
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.lib.checks import list_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.services import alarm_report
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 from nfvportal.sdk.nf_parameters import checked_schema
 
 TYPES_MAX: Final = 256

@@ -15,10 +15,10 @@ from apps.chains.mapping import declared_profile
 from apps.chains.models import Appliance, Chain, NfType
 from apps.chains.selectors.nf_reports import installed_types
 from apps.chains.services.chains import Actor, name_of
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.lib.checks import fields_of, object_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import fields_of, object_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
 
 Check = Callable[[NfType], None]
 FIELDS = ("slug", "title", "description", "profile", "service", "provenance", "implementation")

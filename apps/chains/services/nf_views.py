@@ -12,14 +12,14 @@ from django.db import transaction
 
 from apps.chains.models import NfType, ServerReport
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.interfaces.catalogue import query_named
-from nfvportal.interfaces.contract import Caller, NotProvidedError, StateConflictError
-from nfvportal.interfaces.services import query_run
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import DesiredState
-from nfvportal.lib.checks import list_of, object_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of, object_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import UserRole
+from nfvportal.portal.interfaces.catalogue import query_named
+from nfvportal.portal.interfaces.contract import Caller, NotProvidedError, StateConflictError
+from nfvportal.portal.interfaces.services import query_run
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import DesiredState
 
 logger = logging.getLogger(__name__)
 REFRESH_S: Final = 2.0

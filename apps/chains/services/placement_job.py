@@ -4,7 +4,7 @@ import uuid
 from typing import Any
 
 from apps.chains.services.placements import placement_ask_parse, placement_make
-from nfvportal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.runner import JobHandle
 
 
 def run(job: JobHandle) -> dict[str, Any]:

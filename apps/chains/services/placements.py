@@ -24,9 +24,9 @@ from apps.chains.services.announcements import announce_placement
 from apps.chains.services.calibration import constants_now, services_now, tried_now
 from apps.chains.services.chains import Actor, name_of
 from apps.chains.services.plans import cores_used, servers_at_hand
-from nfvportal.events.services import event_publish
-from nfvportal.lib.checks import flag_of, list_of, number_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import flag_of, list_of, number_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.services import event_publish
 
 # What only improves an answer, or its bound, stops after this.
 IMPROVE_S: Final = 240.0

@@ -22,8 +22,8 @@ from apps.chains.selectors.reservations import plans_at, plans_on
 from apps.chains.services.calibration import constants_now, known_now
 from apps.chains.services.plans import chain_to_plan, cores_used, servers_at_hand
 from apps.chains.specs import CLASSIFIER_ROLE, can_stack
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.inventory.standby import active_machine
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.inventory.standby import active_machine
 
 # A chain gets as many instances as keep its busiest NF below this load.
 LOAD_MAX: Final = 0.7

@@ -9,8 +9,8 @@ from apps.chains.mapping import planned_chain, planned_root
 from apps.chains.models import Chain, ChainPlacement, NfType, Plan
 from apps.chains.services.deployment_requests import awaits_types
 from apps.chains.services.plans import plan_make
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.jobs.runner import JobHandle
 
 VERIFY_PACKETS: Final = 2000
 TYPES_WITHIN_S: Final = 60

@@ -45,12 +45,12 @@ from apps.chains.services.announcements import announce_plan
 from apps.chains.services.calibration import constants_now, known_now, services_now, tried_now
 from apps.chains.services.chains import Actor, name_of
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.accounts.sealing import with_sealed_secrets
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.answers import AnswerWord
-from nfvportal.inventory.models import Device, DeviceStatus, Link
-from nfvportal.inventory.standby import active_answers
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import with_sealed_secrets
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.inventory.answers import AnswerWord
+from nfvportal.portal.inventory.models import Device, DeviceStatus, Link
+from nfvportal.portal.inventory.standby import active_answers
 
 # An answer while the browser waits; longer chains are planned by a job.
 WHAT_IF_NFS_MAX = 12

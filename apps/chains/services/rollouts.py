@@ -27,14 +27,14 @@ from apps.chains.services.chains import chain_create, chain_update, definition_c
 from apps.chains.services.losses import NOT_ATTACHED, PACKETS_LOST
 from apps.chains.services.plans import plan_make
 from apps.chains.specs import CLASSIFIER_ROLE, attachment_of
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import about_filter
-from nfvportal.inventory.models import Device
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
-from nfvportal.jobs.stages import stage_of, stages_of, watch
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import about_filter
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.jobs.stages import stage_of, stages_of, watch
 
 ROLLOUT: Final = "chains.rollout"
 PAUSE_S: Final = 10

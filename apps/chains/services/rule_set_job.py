@@ -22,13 +22,13 @@ from apps.chains.services.holds import hold_reasons
 from apps.chains.services.rollouts import stage_watch, traffic_alarm
 from apps.chains.services.rule_sets import host_of, key_of, rollout_start, version_store
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.inventory.desired_states import roles_mark
-from nfvportal.inventory.standby import active_ids
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.stages import stages_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices.downloads import download
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.inventory.desired_states import roles_mark
+from nfvportal.portal.inventory.standby import active_ids
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.stages import stages_of
+from nfvportal.portal.notices.downloads import download
 
 UPDATE_FAILED: Final = "chains.rule_set_failed"
 RETRY_FETCH_AFTER: Final = timedelta(hours=1)

@@ -15,16 +15,16 @@ from apps.chains.selectors.rule_sets import JOB, chains_using, running_jobs, ver
 from apps.chains.services.chains import Actor, name_of
 from apps.chains.services.holds import hold_reasons
 from apps.chains.specs import SERVER_ROLE
-from nfvportal.alarms.services import alarms_clear_where
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.desired_states import roles_mark
-from nfvportal.inventory.services import fields_clean, validation_reported
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices.webhooks import webhook_check
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.services import alarms_clear_where
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.desired_states import roles_mark
+from nfvportal.portal.inventory.services import fields_clean, validation_reported
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.notices.webhooks import webhook_check
 
 RULE_SET_FIELDS: Final = ("name", "url", "fetch_every_h", "stage_size", "pause_s")
 OVERRIDE_FIELDS: Final = ("sid", "action", "chain", "note")

@@ -18,9 +18,9 @@ from apps.chains.services.deployments import CHANGING
 from apps.chains.services.drift import IDLE_RATIO
 from apps.chains.services.holds import hold_reasons
 from apps.chains.services.plans import plan_anew
-from nfvportal.events.models import Event
-from nfvportal.events.services import event_publish
-from nfvportal.jobs.services import job_start
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.jobs.services import job_start
 
 EVENT: Final = "chains.scaling_recommended"
 DRAINED: Final = "instances have drained"

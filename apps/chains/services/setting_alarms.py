@@ -12,9 +12,9 @@ from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, NfTy
 from apps.chains.selectors.hidden_sources import hidden_source_warnings
 from apps.chains.services.alarms import key_of
 from apps.chains.specs import CLASSIFIER_ROLE
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.inventory.models import Device
 
 KINDS: Final = (
     "chains.runs_routed",

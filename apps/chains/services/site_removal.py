@@ -9,9 +9,9 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.models import OPEN_STATUSES, Appliance, AttachmentPoint, Chain, Deployment, DeploymentRequest
 from apps.chains.services.chains import Actor, chain_delete
 from apps.chains.services.deployments import ChainBusyError, change_check, removal_begin, removal_finish
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Site
 from nfvportal.plugins import Blocker, Consequence, Deletion, RemovalStep
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Site
 
 
 def removal_steps(site: Site) -> Iterator[RemovalStep]:

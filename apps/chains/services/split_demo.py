@@ -13,14 +13,14 @@ from apps.chains.models import Chain
 from apps.chains.services.apply_job import plan_apply
 from apps.chains.services.chains import chain_create
 from apps.chains.services.plans import plan_make
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program
 from nfvportal.lab.demo_wiring import LAPTOP, LAPTOP_ADDRESSES, SERVER, SERVER_ADDRESS
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import ProgramMissingError, find_program
-from nfvportal.testbed.demo import is_demo
-from nfvportal.testbed.services import lab
+from nfvportal.portal.demo.demo import is_demo
+from nfvportal.portal.demo.services import lab
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
 
 JOB: Final = "chains.split_demo"
 MARKER: Final = "NFVPORTAL-TEST-MARKER-0001"

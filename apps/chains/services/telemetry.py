@@ -29,9 +29,9 @@ from apps.chains.services.telemetry_rows import (
     SERVER_COUNTS,
     rows_of,
 )
-from nfvportal.inventory.models import Device
-from nfvportal.live.publish import followed, publish_latest
-from nfvportal.southbound.sample_rows import Columns
+from nfvportal.portal.fleet.southbound.sample_rows import Columns
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.live.publish import followed, publish_latest
 
 CLOCK_SLACK: Final = timedelta(hours=1)
 # A rate over a longer gap says nothing about a second.

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from prometheus_client import Counter
 
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, Columns, count, number, text, valid_rows
 from nfvportal.sdk.nf import VIEW_KEY_MAX
-from nfvportal.southbound.sample_rows import Batch, Columns, count, number, text, valid_rows
 
 PATH_MAX: Final = 2**24 - 1
 COUNT_MAX: Final = 2**53

@@ -16,9 +16,9 @@ from apps.chains.models import Chain, Deployment
 from apps.chains.services.announcements import announce_trace
 from apps.chains.services.calibration import active_deployment
 from apps.chains.services.deployments import devices_follow
-from nfvportal.events.models import Event
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.jobs.runner import JobHandle
 
 TRACE_WITHIN_S: Final = 20.0
 # Servers tell their hops by themselves: some may arrive after the classifier's word.

@@ -47,10 +47,10 @@ from apps.cluster.engine.repair_results import RepairReport
 from apps.cluster.engine.values import MAX_MEMBERS
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.checks import fields_of, flag_of, list_of, number_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.probe_codec import KEY_BYTES
-from nfvportal.lib.probe_exchange import Start
+from nfvportal.common.checks import fields_of, flag_of, list_of, number_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.probe_codec import KEY_BYTES
+from nfvportal.common.probe_exchange import Start
 
 logger = logging.getLogger(__name__)
 CLUSTERS_MAX: Final = 20

@@ -13,9 +13,7 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from apps.cluster.deployment_specs import deployment_list, deployment_status
 from apps.cluster.models import Deployment, DeploymentClient
-from apps.cluster.p4_specs import p4_archive
 from apps.cluster.services import deployments
 from apps.cluster.services.deployment_clients import (
     client_issue,
@@ -25,11 +23,13 @@ from apps.cluster.services.deployment_clients import (
 )
 from apps.cluster.services.restores import snapshot_request, snapshot_restore
 from apps.cluster.services.rotation import rotation_finish, rotation_start
-from nfvportal.inventory.models import Device
-from nfvportal.rest.fields import PortField
-from nfvportal.rest.permissions import ViewerReadsAdminWrites
-from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer, check_filters
-from nfvportal.rest.views import EditViewSet, tagged
+from apps.cluster.specs.deployments import deployment_list, deployment_status
+from apps.cluster.specs.p4 import p4_archive
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.rest.fields import PortField
+from nfvportal.portal.web.rest.permissions import ViewerReadsAdminWrites
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer, check_filters
+from nfvportal.portal.web.rest.views import EditViewSet, tagged
 
 
 class ClusterServerSerializer(StrictSerializer):

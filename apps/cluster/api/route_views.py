@@ -12,11 +12,11 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.viewsets import GenericViewSet
 
-from apps.cluster.fallback import fallback_status
 from apps.cluster.models import Protection
 from apps.cluster.services.protections import FAILURES_MAX
 from apps.cluster.services.route_exports import FORMATS, routes_export
-from nfvportal.rest.strict import check_filters, choice_filter, number_filter, whole_filter
+from apps.cluster.specs.fallback import fallback_status
+from nfvportal.portal.web.rest.strict import check_filters, choice_filter, number_filter, whole_filter
 
 
 def _names(help_text: str) -> serializers.ListField:

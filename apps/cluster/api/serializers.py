@@ -12,8 +12,8 @@ from apps.cluster.models import Cluster
 from apps.cluster.selectors import ClusterLine
 from apps.cluster.services.clusters import EDITABLE, SECRETS
 from apps.cluster.services.protections import FAILURES
-from nfvportal.rest.renamed import renamed_fields
-from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
+from nfvportal.portal.web.rest.renamed import renamed_fields
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
 
 EVIDENCE_SOURCES: Final = [source.value for source in EvidenceSource]
 REPAIR_ACTIONS: Final = [kind.action for kind in RepairKind]

@@ -42,11 +42,11 @@ from apps.cluster.services.leaders import leader_ask
 from apps.cluster.services.protections import protection_apply, protection_plan, protection_undo
 from apps.cluster.services.relays import relays_apply, relays_undo
 from apps.cluster.services.repairs import relays_prepare, repair_allow
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.jobs.services import job_start
-from nfvportal.rest.permissions import ViewerReadsAdminWrites, ViewerReadsOperatorWrites
-from nfvportal.rest.strict import check_filters, whole_filter
-from nfvportal.rest.views import EditViewSet, accepted
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.web.rest.permissions import ViewerReadsAdminWrites, ViewerReadsOperatorWrites
+from nfvportal.portal.web.rest.strict import check_filters, whole_filter
+from nfvportal.portal.web.rest.views import EditViewSet, accepted
 
 PAST_MINUTES_MAX = 60 * 24 * 90
 MINUTES = OpenApiParameter("minutes", OpenApiTypes.INT, description="Length of the period; default 60.")

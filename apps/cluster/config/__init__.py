@@ -24,11 +24,11 @@ from apps.cluster.services.clusters import (
 from apps.cluster.services.protections import protection_request, protection_undo
 from apps.cluster.services.repairs import relays_prepare, repair_allow
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, probe_port
-from nfvportal.accounts.access import Role
-from nfvportal.config.section import Data, Section
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages import widgets
-from nfvportal.pages.form_layout import Step
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.form_layout import Step
 
 # TABLE: secret -> the field without which it is not stored.
 NEEDED_FOR = {"client_key": "client_certificate", "password": "user"}

@@ -4,18 +4,18 @@ from django.db.models import QuerySet
 from rest_framework import serializers
 
 from apps.cluster.api.deployments import ClusterClientSerializer, ClusterDeploymentSerializer
-from apps.cluster.deployment_specs import deployment_list
 from apps.cluster.engine.repairs import CARRIED_OUT
 from apps.cluster.models import Deployment, DeploymentClient
-from apps.cluster.p4_specs import P4_ROLE
 from apps.cluster.services.clusters import probe_port_set, probe_ports_free
 from apps.cluster.services.deployment_clients import client_issue, client_revoke, client_update
 from apps.cluster.services.deployments import ROLES, deployment_create, deployment_delete, deployment_update
 from apps.cluster.services.repairs import relays_prepare, repair_allow
 from apps.cluster.specs import probe_port
-from nfvportal.accounts.access import Role
-from nfvportal.config.section import Data, Section
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.deployments import deployment_list
+from apps.cluster.specs.p4 import P4_ROLE
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.config.section import Data, Section
 
 
 class DeploymentConfigSerializer(ClusterDeploymentSerializer):

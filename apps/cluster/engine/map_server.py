@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple
 
 from apps.cluster.engine.raft.protocol import ChangeMembers, Entry, LogSnapshot, Propose, Read
 from apps.cluster.engine.replicated_map import ReplicatedMap, Value, Write, fingerprint_of
-from nfvportal.lib.checks import list_of, number_of, text_of, whole_of
+from nfvportal.common.checks import list_of, number_of, text_of, whole_of
 
 KEY_MAX: Final = 256
 TEXT_MAX: Final = 8192

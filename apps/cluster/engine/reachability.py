@@ -1,6 +1,6 @@
 """Who reaches whom in a cluster: what one member's probes tell it, and what all members' words together mean. Pure.
 
-Source: probes with echo are those of ``nfvportal/lib/probe_exchange.py``. Deviation from watching the cluster's own
+Source: probes with echo are those of ``nfvportal/common/probe_exchange.py``. Deviation from watching the cluster's own
 heartbeats: etcd's peer metrics show a cut after more than four seconds, this does after one.
 """
 
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from apps.cluster.engine.values import Pair, PathState
-from nfvportal.lib.probe_exchange import ProbeExchange, ProbeHeard, Start
+from nfvportal.common.probe_exchange import ProbeExchange, ProbeHeard, Start
 
 INTERVAL_S: Final = 0.2
 SILENT_S: Final = 5 * INTERVAL_S

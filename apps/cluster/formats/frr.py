@@ -9,7 +9,7 @@ from ipaddress import IPv4Address
 from typing import Final
 
 from apps.cluster.engine.routes.values import FROM_MEMBER, RoutedPort, SwitchTable
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 RULES_MAX: Final = 700  # in one policy of FRR
 

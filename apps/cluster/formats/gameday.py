@@ -23,9 +23,9 @@ from typing import Any, Final
 
 from apps.cluster.engine.repairs import CARRIED_OUT, RepairKind
 from apps.cluster.engine.values import FindingKind
-from nfvportal.inputs.documents import Converter, plain_value, read_document
-from nfvportal.lib.checks import choice_of, fields_of, list_of, number_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, fields_of, list_of, number_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import Converter, plain_value, read_document
 
 FOLDER: Final = Path(__file__).parent / "gamedays"
 LETTERS: Final = "LABCD"

@@ -7,9 +7,9 @@ from ipaddress import IPv4Address
 from itertools import count
 from typing import Any, Final
 
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
 
 PROGRAM: Final = "raft_assist.p4"
 # The program has the same three constants.

@@ -25,7 +25,6 @@ from apps.cluster.engine.routes.harmful_cuts import without_links
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import ControlNetwork, Routes
 from apps.cluster.engine.values import Finding, FindingKind, Pair, PathState, Snapshot
-from apps.cluster.fallback import FallbackStatus, fallback_status
 from apps.cluster.mapping import (
     SWITCH_ROLE,
     control_wiring,
@@ -38,17 +37,18 @@ from apps.cluster.mapping import (
     snapshot_of,
 )
 from apps.cluster.models import Cluster, ClusterMember, Protection
-from apps.cluster.prepared_relays import DetourLine, detour_lines, detour_problems
-from apps.cluster.repair_state import attempt_of, relay_lacks, relay_members, running_attempt
 from apps.cluster.specs import probe_port
-from nfvportal.alarms.selectors import alarm_list, alarm_spans
-from nfvportal.audit.models import AuditEntry
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import DesiredState, Device
+from apps.cluster.specs.fallback import FallbackStatus, fallback_status
+from apps.cluster.specs.prepared_relays import DetourLine, detour_lines, detour_problems
+from apps.cluster.specs.repair_state import attempt_of, relay_lacks, relay_members, running_attempt
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.time_axis import Span
 from nfvportal.lab.client import LabUnavailable
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.time_axis import Span
-from nfvportal.testbed.services import lab, lab_links
+from nfvportal.portal.alarms.selectors import alarm_list, alarm_spans
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.demo.services import lab, lab_links
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import DesiredState, Device
 
 STALE_AFTER: Final = timedelta(seconds=30)
 POLL_OVERDUE_AFTER: Final = timedelta(seconds=12)  # two missed polls

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 from apps.cluster.models import Deployment, DeploymentMember, Protection
-from nfvportal.inventory.models import DesiredState
+from nfvportal.portal.inventory.models import DesiredState
 
 
 def own_clusters(device_id: int, numbers: Collection[str | int]) -> set[str | int]:

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from apps.cluster.deployment_specs import connection_of
 from apps.cluster.models import DeploymentClient
+from apps.cluster.specs.deployments import connection_of
 
 
 def nf_connection(name: str) -> dict[str, Any] | None:

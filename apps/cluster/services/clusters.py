@@ -15,14 +15,14 @@ from apps.cluster.agent.drivers.values import Access
 from apps.cluster.mapping import access_of
 from apps.cluster.models import Cluster, Deployment
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, devices_of, probe_port
-from nfvportal.accounts.sealing import seal
-from nfvportal.alarms.services import alarms_clear_where
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.lib.checks import whole_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.live.publish import publish
+from nfvportal.common.checks import whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.alarms.services import alarms_clear_where
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.web.live.publish import publish
 
 EDITABLE: Final = (
     "name",

@@ -7,14 +7,14 @@ from typing import Any, Final
 from django.db import transaction
 
 from apps.cluster.agent.server.spec import CLIENT_USER_PREFIX
-from apps.cluster.deployment_specs import connection_of, credentials_of
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
 from apps.cluster.services.certificates import Authority
 from apps.cluster.services.clusters import Actor
 from apps.cluster.services.deployments import authority_of, deployment_lock, deployment_publish
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.deployments import connection_of, credentials_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
 
 CLIENTS_MAX: Final = 200
 

@@ -9,19 +9,19 @@ from typing import Any, Final
 from django.db import transaction
 
 from apps.cluster.agent.server.spec import PEER_NAME, SERVERS_MAX
-from apps.cluster.deployment_specs import SERVER_ROLE, deployment_list, deployment_status
 from apps.cluster.models import Cluster, ClusterKind, Deployment, DeploymentMember
 from apps.cluster.services.certificates import Authority
 from apps.cluster.services.clusters import Actor, cluster_delete, cluster_save, clusters_announce
 from apps.cluster.services.p4_switches import switch_assign
 from apps.cluster.specs import ROLE
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.services import fields_save
-from nfvportal.lib.checks import choice_of
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.deployments import SERVER_ROLE, deployment_list, deployment_status
+from nfvportal.common.checks import choice_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import fields_save
 
 ROLES: Final = (SERVER_ROLE, ROLE)
 MEMBERS_MIN: Final = 3

@@ -21,10 +21,10 @@ from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.protections import protection_undo
 from apps.cluster.services.relays import relays_undo
 from apps.cluster.services.repairs import repair_carry_out
-from nfvportal.jobs.runner import JobHandle
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.client import LabClient, LabRefused, LabUnavailable
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.testbed.services import lab
+from nfvportal.portal.demo.services import lab
+from nfvportal.portal.jobs.runner import JobHandle
 
 LOOK_EVERY_S: Final = 0.1
 FOUND_WITHIN_S: Final = 30.0

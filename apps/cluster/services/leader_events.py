@@ -6,8 +6,8 @@ from typing import Any
 
 from apps.cluster.agent.drivers.adapters import ADAPTERS
 from apps.cluster.models import Cluster, ClusterMember
-from nfvportal.events.services import event_publish
-from nfvportal.events.words import severity_of
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.events.words import severity_of
 
 
 def last_seen_leader(cluster: Cluster) -> str | None:

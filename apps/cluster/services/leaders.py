@@ -11,9 +11,9 @@ from apps.cluster.selectors import cluster_line
 from apps.cluster.services.clusters import Actor
 from apps.cluster.services.verification import verification_cancel, verification_start
 from apps.cluster.specs import devices_of
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
 
 
 def leader_ask(*, cluster: Cluster, heir: str, actor: Actor) -> None:

@@ -8,13 +8,13 @@ from django.db import transaction
 
 from apps.cluster.formats.p4 import CLUSTERS_MAX, COUNTERS
 from apps.cluster.models import ClusterKind, Deployment
-from apps.cluster.p4_specs import FRESH_FOR_S, P4_ROLE, port_of, switch_ports
 from apps.cluster.services.clusters import Actor, clusters_announce
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.services import fields_save
-from nfvportal.lib.checks import choice_of, number_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.p4 import FRESH_FOR_S, P4_ROLE, port_of, switch_ports
+from nfvportal.common.checks import choice_of, number_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import fields_save
 
 
 def switch_assign(deployment: Deployment, switch: Device | None, actor: Actor) -> None:

@@ -17,12 +17,12 @@ from apps.cluster.mapping import ControlWiring, control_wiring, protected_routes
 from apps.cluster.models import Cluster, ClusterMember, Protection
 from apps.cluster.services.clusters import Actor, clusters_announce
 from apps.cluster.services.verification import verification_cancel, verification_start
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.lib.checks import number_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import number_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.inventory.desired_states import devices_mark
 
 FAILURES: Final = 2
 FAILURES_MAX: Final = 3

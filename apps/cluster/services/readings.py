@@ -17,7 +17,6 @@ from django.utils import timezone
 from apps.cluster.agent.drivers.adapters import ADAPTERS, news_of
 from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import NOT_POLLED, REPLACED, STRAY, MemberReading, Reading
-from apps.cluster.deployment_specs import SERVER_ROLE, deployment_status
 from apps.cluster.engine.diagnosis import leader_of
 from apps.cluster.engine.peer_checks import PortState, check_from
 from apps.cluster.engine.prediction import predict
@@ -26,23 +25,24 @@ from apps.cluster.engine.repair_results import report_from
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.mapping import FRESH_FOR, access_of, host_of, past_of, snapshot_of
 from apps.cluster.models import Cluster, ClusterMember, MemberReport
-from apps.cluster.p4_specs import switch_status
-from apps.cluster.repair_state import running_attempt
 from apps.cluster.selectors import STALE_AFTER, ClusterLine, absent_members, cluster_line, cluster_list
 from apps.cluster.services.leader_events import last_seen_leader, leader_event_publish
 from apps.cluster.services.member_rows import members_store
 from apps.cluster.services.repairs import cluster_repair
 from apps.cluster.specs import ROLE, devices_of
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import about_filter
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import DesiredState
-from nfvportal.jobs.each import for_each
+from apps.cluster.specs.deployments import SERVER_ROLE, deployment_status
+from apps.cluster.specs.p4 import switch_status
+from apps.cluster.specs.repair_state import running_attempt
 from nfvportal.lab.programs import CLIENT_PORT
-from nfvportal.live.publish import publish
-from nfvportal.southbound.quota import Quota
-from nfvportal.testbed.services import lab_addresses, lab_started_at
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import about_filter
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.demo.services import lab_addresses, lab_started_at
+from nfvportal.portal.fleet.southbound.quota import Quota
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import DesiredState
+from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.web.live.publish import publish
 
 CLUSTERS_AT_ONCE: Final = 16
 CHANGES_KEPT: Final = 50

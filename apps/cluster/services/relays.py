@@ -9,14 +9,14 @@ from apps.cluster.engine.repairs import RepairKind, relays
 from apps.cluster.engine.values import Pair
 from apps.cluster.mapping import relay_rows, relayed, snapshot_of
 from apps.cluster.models import Cluster
-from apps.cluster.repair_state import relay_members
 from apps.cluster.selectors import cluster_line
 from apps.cluster.services.clusters import Actor, clusters_announce
 from apps.cluster.services.verification import verification_cancel, verification_start
 from apps.cluster.specs import devices_of
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.repair_state import relay_members
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
 
 
 def relays_apply(*, cluster: Cluster, actor: Actor) -> None:

@@ -12,8 +12,6 @@ from apps.cluster.engine.repair_results import Outcome
 from apps.cluster.engine.repairs import CARRIED_OUT, Repair, RepairKind
 from apps.cluster.engine.values import PathState
 from apps.cluster.models import Cluster
-from apps.cluster.prepared_relays import covers
-from apps.cluster.repair_state import attempt_of
 from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.clusters import Actor, clusters_announce
 from apps.cluster.services.leaders import leader_ask
@@ -21,11 +19,13 @@ from apps.cluster.services.protections import protection_apply
 from apps.cluster.services.relays import relays_apply
 from apps.cluster.services.verification import verification_advance
 from apps.cluster.specs import devices_of
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.lib.checks import choice_of
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.prepared_relays import covers
+from apps.cluster.specs.repair_state import attempt_of
+from nfvportal.common.checks import choice_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
 
 HELPS_WITHIN: Final = timedelta(seconds=15)
 RETRY_AFTER_S: Final = 60.0

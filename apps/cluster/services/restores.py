@@ -4,14 +4,14 @@ import time
 
 from django.db import transaction
 
-from apps.cluster.deployment_specs import CLOSED, credentials_of, deployment_status
 from apps.cluster.models import ClusterKind, Deployment
 from apps.cluster.services.clusters import Actor
 from apps.cluster.services.deployments import authority_of, deployment_lock, deployment_publish, member_add
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.deployments import CLOSED, credentials_of, deployment_status
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device
 
 
 @transaction.atomic

@@ -10,7 +10,6 @@ import secrets
 from django.db import transaction
 from django.utils import timezone
 
-from apps.cluster.deployment_specs import credentials_of, deployment_status
 from apps.cluster.mapping import access_of
 from apps.cluster.models import ClusterKind, Deployment, Rotation
 from apps.cluster.services.certificates import Authority
@@ -22,9 +21,10 @@ from apps.cluster.services.deployments import (
     deployment_publish,
     member_certificates,
 )
-from nfvportal.accounts.sealing import seal
-from nfvportal.audit.services import audit_record
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.deployments import credentials_of, deployment_status
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.audit.services import audit_record
 
 
 @transaction.atomic

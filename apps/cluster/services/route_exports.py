@@ -14,8 +14,8 @@ from apps.cluster.formats.openflow import openflow_files
 from apps.cluster.mapping import ControlWiring, control_wiring, protected_routes
 from apps.cluster.models import Cluster
 from apps.cluster.services.protections import FAILURES, protection_plan
-from nfvportal.inventory.models import Interface
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Interface
 
 _INTERFACE_NAME: Final = re.compile(r"\w[\w.+-]*", re.ASCII)
 

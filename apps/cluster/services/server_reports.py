@@ -8,12 +8,12 @@ from django.db import transaction
 from django.utils import timezone
 
 from apps.cluster.agent.server.spec import SNAPSHOTS_MAX
-from apps.cluster.deployment_specs import CLOSED
 from apps.cluster.models import Deployment, DeploymentMember, Rotation
 from apps.cluster.services.clusters import cluster_readings_forget, clusters_announce
 from apps.cluster.services.rotation import rotation_advance
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.lib.checks import list_of, number_of, object_of, text_of, whole_of
+from apps.cluster.specs.deployments import CLOSED
+from nfvportal.common.checks import list_of, number_of, object_of, text_of, whole_of
+from nfvportal.portal.inventory.desired_states import devices_mark
 
 
 def server_reports_store(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:

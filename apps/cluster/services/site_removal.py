@@ -5,15 +5,15 @@ from functools import partial
 
 from django.urls import reverse
 
-from apps.cluster.deployment_specs import deployment_list
 from apps.cluster.mapping import host_of
 from apps.cluster.models import Cluster, ClusterKind, Deployment, Protection
 from apps.cluster.services.clusters import cluster_delete
 from apps.cluster.services.deployments import MEMBERS_MIN, deployment_delete, deployment_update, quorum_check
 from apps.cluster.specs import devices_of
-from nfvportal.inventory.models import Interface, Site
-from nfvportal.lib.errors import InvalidInputError
+from apps.cluster.specs.deployments import deployment_list
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import Blocker, Consequence, Deletion, RemovalStep
+from nfvportal.portal.inventory.models import Interface, Site
 
 
 def removal_steps(site: Site) -> Iterator[RemovalStep]:

@@ -6,11 +6,11 @@ from typing import Any, Final
 from django.core.cache import cache
 
 from apps.cluster.engine.routes.values import LINKS_MAX
-from apps.cluster.fallback import REPORT_LISTS, fallback_status, report_key
 from apps.cluster.models import Protection
 from apps.cluster.services.clusters import clusters_announce
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.lib.checks import list_of, object_of, text_of, whole_of
+from apps.cluster.specs.fallback import REPORT_LISTS, fallback_status, report_key
+from nfvportal.common.checks import list_of, object_of, text_of, whole_of
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 
 FRESH_S: Final = 16  # three reports
 ALARM: Final = "cluster.fallback_blocked"

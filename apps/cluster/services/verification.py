@@ -15,15 +15,15 @@ from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import Pair, PathState
 from apps.cluster.mapping import SWITCH_ROLE, relay_rows, relayed
 from apps.cluster.models import Cluster
-from apps.cluster.repair_state import attempt_of, last_reports, repair_reports, running_attempt
 from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.clusters import clusters_announce
 from apps.cluster.specs import ROLE, devices_of
-from nfvportal.audit.services import audit_record
-from nfvportal.events.services import event_publish
-from nfvportal.events.words import severity_of
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import DesiredState
+from apps.cluster.specs.repair_state import attempt_of, last_reports, repair_reports, running_attempt
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.events.words import severity_of
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import DesiredState
 
 TIMEOUT_MIN_S: Final = 15.0
 TIMEOUT_MAX_S: Final = 600.0

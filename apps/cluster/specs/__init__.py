@@ -1,4 +1,4 @@
-"""What devices with members of clusters shall do: a function of the database, see ``nfvportal/desired.py``."""
+"""What devices with members of clusters shall do: a function of the database, see ``inventory/desired.py``."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import asdict
@@ -9,15 +9,15 @@ from django.template.defaultfilters import pluralize
 from django.utils import timezone
 from django.utils.crypto import salted_hmac
 
-from apps.cluster.fallback import protection_spec
 from apps.cluster.mapping import access_of, host_of, relays_in_force
 from apps.cluster.models import Cluster, ClusterKind, ClusterMember, Deployment, Protection
-from apps.cluster.prepared_relays import is_prepared_on
-from apps.cluster.repair_state import verify_request
-from nfvportal.desired import Spec, Words
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.testbed.demo import is_demo
-from nfvportal.testbed.services import lab_addresses
+from apps.cluster.specs.fallback import protection_spec
+from apps.cluster.specs.prepared_relays import is_prepared_on
+from apps.cluster.specs.repair_state import verify_request
+from nfvportal.portal.demo.demo import is_demo
+from nfvportal.portal.demo.services import lab_addresses
+from nfvportal.portal.inventory.desired import Spec, Words
+from nfvportal.portal.inventory.models import Device, Interface
 
 ROLE: Final = "cluster.member"
 # Members of several clusters may share their hosts: each cluster probes on a port of its own.

@@ -11,9 +11,9 @@ from django.utils import timezone
 
 from apps.cluster.agent.server.spec import ServerSpec
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient, DeploymentMember, MemberReport
-from apps.cluster.p4_specs import SwitchStatus, switch_status
-from nfvportal.desired import Spec, Words
-from nfvportal.inventory.models import DesiredState, Device
+from apps.cluster.specs.p4 import SwitchStatus, switch_status
+from nfvportal.portal.inventory.desired import Spec, Words
+from nfvportal.portal.inventory.models import DesiredState, Device
 
 SERVER_ROLE: Final = "cluster.server"
 # In the secrets of a restore's founder: the revocation list that applies until its first revision is in force. It keeps

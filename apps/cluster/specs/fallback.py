@@ -11,7 +11,7 @@ from django.utils.crypto import salted_hmac
 from apps.cluster.engine.routes.adjacency import PORT
 from apps.cluster.engine.routes.fallback import link_cost_us
 from apps.cluster.models import Protection
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 SUPPORTED_SINCE: Final = (0, 7)
 REPORT_LISTS: Final = ("adjacent", "bypassed", "rerouted", "unreachable")

@@ -12,11 +12,11 @@ from django.urls import reverse
 
 from apps.cluster.formats import p4
 from apps.cluster.models import Deployment
-from nfvportal.desired import Spec, Words
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inventory.models import DesiredState, Device, Interface
-from nfvportal.inventory.selectors import links_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.portal.inventory.desired import Spec, Words
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface
+from nfvportal.portal.inventory.selectors import links_of
 
 P4_ROLE: Final = "cluster.p4"
 FRESH_FOR_S: Final = 15.0

@@ -14,7 +14,6 @@ from apps.cluster.agent.drivers.adapters import ADAPTERS
 from apps.cluster.formats.gameday import gamedays
 from apps.cluster.forms import ClusterAddForm, DevicesForm, LinksForm
 from apps.cluster.models import Cluster
-from apps.cluster.p4_specs import switch_status
 from apps.cluster.seeds import NAME as LAB_CLUSTER
 from apps.cluster.selectors import (
     PAST_MINUTES,
@@ -30,12 +29,13 @@ from apps.cluster.selectors import (
 )
 from apps.cluster.services import protections
 from apps.cluster.specs import probe_port
-from nfvportal.accounts.access import Role, has_role, role_required
-from nfvportal.changes.pages import object_page
-from nfvportal.inventory.guided_form import guided_page
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.time_axis import on_axis
-from nfvportal.pages.listing import Accessor, Choice, Column, listing_of
+from apps.cluster.specs.p4 import switch_status
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.time_axis import on_axis
+from nfvportal.portal.accounts.access import Role, has_role, role_required
+from nfvportal.portal.config.changes.pages import object_page
+from nfvportal.portal.inventory.guided_form import guided_page
+from nfvportal.portal.web.pages.listing import Accessor, Choice, Column, listing_of
 
 COLUMNS = (
     Column("Cluster", "name", lambda line: line.cluster.name),

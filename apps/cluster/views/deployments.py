@@ -10,7 +10,6 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import reverse
 from django.views.decorators.http import require_POST
 
-from apps.cluster.deployment_specs import deployment_list, deployment_status, permission_warning
 from apps.cluster.engine.repair_results import RELAY_PORT
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
 from apps.cluster.services import deployments
@@ -18,8 +17,10 @@ from apps.cluster.services.deployment_clients import client_issue, client_revoke
 from apps.cluster.services.restores import snapshot_request, snapshot_restore
 from apps.cluster.services.rotation import rotation_finish, rotation_start
 from apps.cluster.specs import probe_port
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.inventory.guided_form import (
+from apps.cluster.specs.deployments import deployment_list, deployment_status, permission_warning
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.inventory.guided_form import (
     Added,
     GuidedForm,
     Step,
@@ -27,8 +28,7 @@ from nfvportal.inventory.guided_form import (
     guided_page,
     site_field,
 )
-from nfvportal.inventory.models import Device, DeviceKind
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device, DeviceKind
 
 # The buttons without a form, by their action.
 COMMANDS = {

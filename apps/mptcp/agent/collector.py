@@ -13,8 +13,8 @@ from typing import Any, Final
 from apps.mptcp.agent.sensor import OBSERVER_MAX
 from apps.mptcp.agent.source_process import SourceRole
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.checks import list_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 
 SFLOW_PORT, IPFIX_PORT = 6343, 4739
 EXPORTERS_MAX: Final = 256

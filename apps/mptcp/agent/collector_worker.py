@@ -22,8 +22,8 @@ from apps.mptcp.engine.packets.ipfix import IpfixDecoder
 from apps.mptcp.engine.packets.records import PacketRecords
 from apps.mptcp.engine.packets.sflow import SflowDecoder
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.confinement import Confinement
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.confinement import Confinement
 
 DATAGRAM_BYTES_MAX: Final = 16_384
 BURST: Final = 256

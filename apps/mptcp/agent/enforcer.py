@@ -17,11 +17,11 @@ from ipaddress import ip_address
 from typing import Any, Final
 
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lib.checks import list_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import require_program
-from nfvportal.linux.nftables import NftTable, chain, nft
-from nfvportal.linux.numbers import BLOCK_FORWARD, BLOCK_INPUT, BLOCK_OUTPUT
+from nfvportal.common.checks import list_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import require_program
+from nfvportal.datapath.linux.nftables import NftTable, chain, nft
+from nfvportal.datapath.linux.numbers import BLOCK_FORWARD, BLOCK_INPUT, BLOCK_OUTPUT
 
 TABLE: Final = "nfvportal_mptcp"
 VERDICTS_MAX: Final = 256

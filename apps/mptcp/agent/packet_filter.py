@@ -5,7 +5,7 @@ They run on packets that start with their IP header, so they fit any interface.
 
 from typing import Final
 
-from nfvportal.plane.packet_filter import Op, Step, assembled
+from nfvportal.datapath.plane.packet_filter import Op, Step, assembled
 
 SNAPLEN_MAX: Final = 65_535
 _TCP: Final = 6

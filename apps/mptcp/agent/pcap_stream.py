@@ -3,7 +3,7 @@
 import struct
 from typing import Final
 
-from nfvportal.plane.packet_ring import PacketRing
+from nfvportal.datapath.plane.packet_ring import PacketRing
 
 LINK_ETHERNET, LINK_RAW = 1, 101
 BLOCKS_AT_ONCE: Final = 16

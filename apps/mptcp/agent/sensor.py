@@ -12,9 +12,9 @@ from typing import Any, Final
 from apps.mptcp.agent.packet_filter import SNAPLEN_MAX
 from apps.mptcp.agent.source_process import SourceRole
 from nfvportal.agent.role import RoleContext
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.lib.checks import flag_of, number_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import flag_of, number_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
 
 # IPv4 with options and TCP with options: what a sample must hold to be worth anything.
 SNAPLEN_MIN: Final = 100

@@ -16,10 +16,10 @@ from apps.mptcp.agent.sensor import SensorSpec, parse_sensor_spec
 from apps.mptcp.agent.source_process import serve_source
 from apps.mptcp.engine.packets.sampled import SampledDecoder
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.confinement import Confinement
-from nfvportal.plane.jit.kernels import load_all
-from nfvportal.plane.packet_ring import BLOCK_BYTES, PacketRing
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.plane.jit.kernels import load_all
+from nfvportal.datapath.plane.packet_ring import BLOCK_BYTES, PacketRing
 
 logger = logging.getLogger(__name__)
 TURN_MS: Final = 100

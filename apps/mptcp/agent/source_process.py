@@ -19,13 +19,13 @@ from typing import Any, Final, Protocol
 
 from apps.mptcp import engine
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import at_normal_priority
-from nfvportal.linux.confinement import Confinement
-from nfvportal.linux.descriptors import readable
-from nfvportal.linux.mapped_files import release_startup_memory
-from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.plane.sources import child_environment
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import at_normal_priority
+from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.linux.mapped_files import release_startup_memory
+from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.datapath.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)
 COMPILED_EVERY_S, STATE_EVERY_S, RESTART_PAUSE_S, END_WITHIN_S = 0.5, 0.25, 1.0, 5.0
@@ -184,7 +184,9 @@ def serve_source(
     Args:
         open_source: opens the sockets of a spec, still as root, and returns what starts the worker.
     """
-    from nfvportal.plane.jit.builds import is_ready  # imports llvmlite, which may be missing in the agent
+    from nfvportal.datapath.plane.jit.builds import (
+        is_ready,
+    )  # imports llvmlite, which may be missing in the agent
 
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     while not is_ready(engine.KERNEL_SET):  # another process compiles the decoders

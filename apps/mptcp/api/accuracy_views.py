@@ -14,9 +14,9 @@ from apps.mptcp import selectors
 from apps.mptcp.charts import measured_figure, missed_figure, seen_figure
 from apps.mptcp.engine.answers.accuracy import PACKETS, RATIOS, packets_needed
 from apps.mptcp.services.accuracy_start import accuracy_start
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.rest.strict import check_filters
-from nfvportal.rest.views import accepted
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.web.rest.strict import check_filters
+from nfvportal.portal.web.rest.views import accepted
 
 CAPTURES_MAX = 10
 

@@ -11,8 +11,8 @@ from apps.mptcp.api.sensor_serializers import CollectorChangeSerializer, Collect
 from apps.mptcp.selectors import collector_list
 from apps.mptcp.services.collectors import collector_set, collector_stop
 from apps.mptcp.specs import COLLECTOR_ROLE
-from nfvportal.inventory.models import Device
-from nfvportal.rest.strict import check_filters
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.rest.strict import check_filters
 
 
 class CollectorsView(APIView):

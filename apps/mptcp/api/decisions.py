@@ -23,11 +23,11 @@ from apps.mptcp.api.serializers import (
 from apps.mptcp.models import Subscription, Verdict
 from apps.mptcp.services.verdicts import VerdictRefusedError, verdict_create, verdict_undo
 from apps.mptcp.services.webhooks import subscription_create, subscription_delete
-from nfvportal.accounts.access import Role
-from nfvportal.rest.permissions import RolePermission
-from nfvportal.rest.problems import ConflictError
-from nfvportal.rest.strict import check_filters, choice_filter
-from nfvportal.rest.views import ReadViewSet
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.web.rest.permissions import RolePermission
+from nfvportal.portal.web.rest.problems import ConflictError
+from nfvportal.portal.web.rest.strict import check_filters, choice_filter
+from nfvportal.portal.web.rest.views import ReadViewSet
 
 STATE_FILTER = OpenApiParameter("state", OpenApiTypes.STR, enum=["open", "ended"])
 

@@ -13,9 +13,9 @@ from apps.mptcp.api.decisions import STATE_FILTER, BlockRuleBase
 from apps.mptcp.api.serializers import MptcpAlarmSerializer, UndoSerializer, VerdictRowSerializer
 from apps.mptcp.selectors import mptcp_alarm_list
 from apps.mptcp.services.announcements import announce_alarm
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_take
-from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_take
+from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
 
 
 @extend_schema_view(list=extend_schema(deprecated=True), retrieve=extend_schema(deprecated=True))

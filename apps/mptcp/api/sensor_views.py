@@ -10,8 +10,8 @@ from apps.mptcp.api.sensor_serializers import SensorChangeSerializer, SensorSeri
 from apps.mptcp.selectors import sensor_list
 from apps.mptcp.services.sensors import sensor_change
 from apps.mptcp.specs import SENSOR_ROLE
-from nfvportal.inventory.models import Device
-from nfvportal.rest.strict import check_filters
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.rest.strict import check_filters
 
 
 class SensorsView(APIView):

@@ -32,11 +32,11 @@ from apps.mptcp.selectors import (
     subflow_data,
     verdict_data,
 )
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.validators import validate_name
-from nfvportal.rest.fields import PortField
-from nfvportal.rest.renamed import renamed_fields
-from nfvportal.rest.strict import FiniteFloatField, StrictSerializer
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.validators import validate_name
+from nfvportal.portal.web.rest.fields import PortField
+from nfvportal.portal.web.rest.renamed import renamed_fields
+from nfvportal.portal.web.rest.strict import FiniteFloatField, StrictSerializer
 
 FLOWS_MAX = 1000
 

@@ -23,9 +23,13 @@ from apps.mptcp.formats.capture_options import CaptureOptions
 from apps.mptcp.models import Capture, CaptureState
 from apps.mptcp.services.captures import capture_create, capture_delete
 from apps.mptcp.services.uploads import CaptureUploadHandler, IncompleteUploadError, LengthMissingError
-from nfvportal.rest.authentication import BearerAuthentication, SessionScheme, StrictSessionAuthentication
-from nfvportal.rest.strict import check_filters, choice_filter
-from nfvportal.rest.views import ReadViewSet
+from nfvportal.portal.web.rest.authentication import (
+    BearerAuthentication,
+    SessionScheme,
+    StrictSessionAuthentication,
+)
+from nfvportal.portal.web.rest.strict import check_filters, choice_filter
+from nfvportal.portal.web.rest.views import ReadViewSet
 
 
 class UnreadBodySessionAuthentication(StrictSessionAuthentication):

@@ -35,9 +35,9 @@ from apps.mptcp.models import (
     ConnectionState,
     Subflow,
 )
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.permissions import RolePermission
-from nfvportal.rest.strict import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.web.rest.permissions import RolePermission
+from nfvportal.portal.web.rest.strict import (
     check_filters,
     choice_filter,
     number_filter,
@@ -45,7 +45,7 @@ from nfvportal.rest.strict import (
     whole_filter,
     whole_number,
 )
-from nfvportal.rest.views import ReadViewSet
+from nfvportal.portal.web.rest.views import ReadViewSet
 
 CONNECTION_FILTERS = ("state", "address", "token", "domain", "capture", "min_confidence", "min_subflows")
 
@@ -172,7 +172,7 @@ class ReadsByPost(RolePermission):
 
     def has_permission(self, request: Request, view: APIView) -> bool:
         """Let every viewer ask, with read-only tokens too."""
-        from nfvportal.accounts.access import has_role
+        from nfvportal.portal.accounts.access import has_role
 
         self.message = f"this requires the role {self.reads.value}"
         return has_role(request.user, self.reads)

@@ -8,7 +8,7 @@ from apps.mptcp.engine.packets import capture
 from apps.mptcp.engine.packets.records import Has, PacketRecords, TcpFlag, address_text
 from apps.mptcp.engine.packets.sampled import SampledDecoder
 from apps.mptcp.engine.thresholds import AssociatorConfig
-from nfvportal.plane.jit.kernels import build
+from nfvportal.datapath.plane.jit.kernels import build
 
 _START_US: Final = 1_700_000_000_000_000
 _HOST: Final = 0xFFFF << 32

@@ -21,8 +21,8 @@ from apps.mptcp.engine.packets.report import DecodeReport
 from apps.mptcp.formats.capture_options import CaptureOptions, Filter
 from apps.mptcp.formats.coverage import coverage_ratio, duplicate_ratio
 from apps.mptcp.formats.messages import with_message
-from nfvportal.inputs.captures import open_capture
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.captures import open_capture
 
 FILES_MAX: Final = 64
 EXPANDED_MAX_BYTES: Final = 2**40

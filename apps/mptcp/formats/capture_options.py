@@ -8,7 +8,7 @@ import numpy as np
 
 from apps.mptcp.engine.packets import filters
 from apps.mptcp.engine.packets.records import PacketRecords
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 Direction = Literal["", "c2s", "s2c"]
 DIRECTIONS: Final[tuple[Direction, ...]] = ("", "c2s", "s2c")

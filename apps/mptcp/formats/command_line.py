@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 from apps.mptcp.formats.capture_files import answer_lines, associate_files
 from apps.mptcp.formats.capture_options import DIRECTIONS, CaptureOptions
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 HELP: Final = "Associate the Multipath TCP subflows in capture files with their connections."
 DONE, FAILED, PARTLY = 0, 1, 3

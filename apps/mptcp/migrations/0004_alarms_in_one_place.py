@@ -1,4 +1,4 @@
-"""Alarms of connections move to ``nfvportal.alarms``.
+"""Alarms of connections move to ``nfvportal.portal.alarms``.
 
 An acknowledged alarm is closed. An open one expires unless the attack is seen again, as shared alarms of attacks do.
 """
@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from django.db import migrations
 
-from nfvportal.alarms.migrations._earlier import alarm_fields, alarms_store
+from nfvportal.portal.alarms.migrations._earlier import alarm_fields, alarms_store
 
 
 def carry_over(apps, schema_editor):

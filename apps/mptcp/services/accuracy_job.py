@@ -10,9 +10,9 @@ from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.formats.capture_options import CaptureOptions
 from apps.mptcp.models import Capture, CaptureState
 from apps.mptcp.services.captures import capture_open, capture_state_set
-from nfvportal.inputs.captures import open_capture
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.captures import open_capture
+from nfvportal.portal.jobs.runner import JobHandle
 
 # TABLE: the readings that are compared with the full one.
 READINGS: Final = tuple(

@@ -5,9 +5,9 @@ from typing import Final
 from django.contrib.auth.models import User
 
 from apps.mptcp.models import Capture, CaptureState
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.services import job_start
 
 JOB_KIND: Final = "mptcp.accuracy"
 

@@ -4,7 +4,7 @@ from typing import Final
 
 from apps.mptcp.engine.answers.values import AlarmKind, Change
 from apps.mptcp.models import AssociationDomain, Connection
-from nfvportal.alarms.services import alarm_report
+from nfvportal.portal.alarms.services import alarm_report
 
 # TABLE: what is an attack, and what to do. All else that the engine finds odd (an address that is announced twice,
 # bytes that do not add up) is a doubt about one connection: subscribers hear of it, nobody has to get up for it.

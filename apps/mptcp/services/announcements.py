@@ -17,8 +17,8 @@ from apps.mptcp.selectors import (
     mptcp_alarm_list,
     sensors_by_site,
 )
-from nfvportal.events.models import Event
-from nfvportal.live.publish import followed, publish, publish_latest
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.web.live.publish import followed, publish, publish_latest
 
 LIST_TOPIC: Final = "mptcp"
 

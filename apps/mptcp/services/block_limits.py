@@ -7,8 +7,8 @@ from django.conf import settings
 from apps.mptcp.mapping import Ends
 from apps.mptcp.models import Verdict
 from apps.mptcp.services.verdicts import VerdictRefusedError
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.site_networks import Location, locations_of
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.site_networks import Location, locations_of
 
 
 def flows_allowed(device: Device, flows: Sequence[Ends]) -> list[Ends]:

@@ -20,11 +20,11 @@ from apps.mptcp.formats.capture_options import CaptureOptions
 from apps.mptcp.models import Capture, CaptureState
 from apps.mptcp.services.captures import capture_open, capture_state_set
 from apps.mptcp.services.connections import connections_store
-from nfvportal.inputs.captures import open_capture
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import JobSupersededError
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.jit.builds import is_ready
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.captures import open_capture
+from nfvportal.datapath.plane.jit.builds import is_ready
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import JobSupersededError
 
 # Reading takes most of the time, storing the rest.
 READ_SHARE: Final = 0.9

@@ -16,12 +16,12 @@ from apps.mptcp.formats.capture_options import CaptureOptions
 from apps.mptcp.models import Capture, CaptureState, Verdict
 from apps.mptcp.services.announcements import announce_capture, announce_capture_removed
 from apps.mptcp.services.uploads import DIRECTORY, PART_SUFFIX, StoredUpload, captures_dir
-from nfvportal.audit.services import audit_record
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.services import job_cancel, job_start
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.servers.storage.backends import LocalStorage
-from nfvportal.servers.storage.files import file_delete, file_open, file_share, storage_current
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.services import job_cancel, job_start
+from nfvportal.portal.runtime.servers.storage.backends import LocalStorage
+from nfvportal.portal.runtime.servers.storage.files import file_delete, file_open, file_share, storage_current
 
 logger = logging.getLogger(__name__)
 JOB_KIND: Final = "mptcp.capture"

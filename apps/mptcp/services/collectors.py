@@ -9,12 +9,12 @@ from django.db import transaction
 
 from apps.mptcp.models import AssociationDomain, Collector, Sensor
 from apps.mptcp.selectors import DATAGRAM_RATE_MAX, IPFIX_PORT, SFLOW_PORT
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.services import Actor
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import Actor
 
 EXPORTERS_MAX: Final = 256
 RATE_MAX: Final = 100_000

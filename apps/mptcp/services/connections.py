@@ -12,7 +12,7 @@ from apps.mptcp.engine.answers.values import Connection as EngineConnection
 from apps.mptcp.engine.answers.values import SubflowState
 from apps.mptcp.mapping import connection_fields, evidence_row, points_of, points_stored, subflow_row
 from apps.mptcp.models import AssociationDomain, Capture, Connection, ConnectionState, Evidence, Subflow
-from nfvportal.jobs.retention import rows_delete
+from nfvportal.portal.jobs.retention import rows_delete
 
 BATCH: Final = 500
 KEEP: Final = timedelta(days=7)

@@ -8,7 +8,7 @@ from django.core.cache import cache
 
 from apps.mptcp.mapping import flow_data, subflow_ends
 from apps.mptcp.models import AssociationDomain, Connection
-from nfvportal.events.services import event_publish
+from nfvportal.portal.events.services import event_publish
 
 WINDOW_S: Final = 600
 EVENTS_PER_WINDOW: Final = 10

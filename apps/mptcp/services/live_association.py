@@ -36,7 +36,7 @@ from apps.mptcp.services.record_log import (
     work_begins,
 )
 from apps.mptcp.services.verdicts import verdicts_follow
-from nfvportal.plane.jit.builds import is_ready
+from nfvportal.datapath.plane.jit.builds import is_ready
 
 logger = logging.getLogger(__name__)
 ENTRIES_AT_ONCE: Final = 32

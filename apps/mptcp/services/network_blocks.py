@@ -18,8 +18,8 @@ from apps.mptcp.services.block_limits import flows_allowed, flows_check, quota_c
 from apps.mptcp.services.leases import block_rules_lock
 from apps.mptcp.services.verdicts import VerdictRefusedError, enforcers_mark, verdict_start
 from apps.mptcp.specs import FLOWS_MAX, TOKENS_MAX
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device
 
 # An older connection with the same ports or token is probably a different one.
 RECENT_S: Final = 180

@@ -15,7 +15,7 @@ from django.conf import settings
 
 from apps.mptcp.engine.packets.record_batch import BATCH_RECORDS_MAX, records_to_text, text_to_records
 from apps.mptcp.engine.packets.records import PacketRecords
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 START: Final = "0-0"
 # At most 40 MiB of Valkey's memory per domain, minutes of what a few sensors send.

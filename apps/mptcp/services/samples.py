@@ -17,9 +17,9 @@ from apps.mptcp.models import AssociationDomain, Observer, Sensor
 from apps.mptcp.services.alarms import loss_report
 from apps.mptcp.services.record_log import is_first_to_ask, log_append, log_last, position_order
 from nfvportal.celery import app
-from nfvportal.inventory.models import Device
-from nfvportal.jobs.each import for_each
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs.each import for_each
 
 REFUSED = Counter("nfvportal_mptcp_batches_refused", "Record batches rejected as invalid")
 DROPPED = Counter("nfvportal_mptcp_records_dropped", "Records dropped because a site's backlog was full")

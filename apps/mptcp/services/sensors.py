@@ -3,12 +3,12 @@
 from django.db import transaction
 
 from apps.mptcp.models import AssociationDomain, Sensor
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.inventory.services import Actor, entity_save
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.services import Actor, entity_save
 
 
 def sensor_set(*, device: Device, interface: str, sampling_ratio: float) -> Sensor:

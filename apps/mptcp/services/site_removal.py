@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from apps.mptcp.models import AssociationDomain, Collector, Sensor, Verdict
-from nfvportal.inventory.models import Site
 from nfvportal.plugins import Deletion
+from nfvportal.portal.inventory.models import Site
 
 
 def removal_steps(site: Site) -> Iterator[Deletion]:

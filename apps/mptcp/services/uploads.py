@@ -21,8 +21,8 @@ from django.db import DatabaseError
 from rest_framework import status
 from rest_framework.exceptions import APIException
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.outages import DISK_FULL
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.web.rest.outages import DISK_FULL
 
 logger = logging.getLogger(__name__)
 DIRECTORY: Final = "captures"

@@ -13,12 +13,12 @@ from apps.mptcp.models import Connection, ConnectionState, Verdict
 from apps.mptcp.services.announcements import announce_verdict
 from apps.mptcp.services.leases import block_rules_lock
 from apps.mptcp.specs import ENFORCER_ROLE, VERDICTS_MAX
-from nfvportal.audit.services import audit_record
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device, Site
-from nfvportal.jobs.each import for_each
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.jobs.each import for_each
 
 EXPIRES_MIN_S: Final = 10
 EXPIRES_MAX_S: Final = 30 * 86_400

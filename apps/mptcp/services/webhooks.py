@@ -1,6 +1,6 @@
 """Tells subscribers by signed POST what happened to connections: in order, from a sequence number, again until taken.
 
-A body is ``{"changes": [...], "last_seq": n}``, sent and signed by ``nfvportal/notices/webhooks.py``. An answer of 2xx
+A body is ``{"changes": [...], "last_seq": n}``, sent and signed by ``notices/webhooks.py``. An answer of 2xx
 takes the batch; with anything else, or none in time, it is sent again after a pause that doubles up to a limit.
 """
 
@@ -13,14 +13,14 @@ from django.utils import timezone
 
 from apps.mptcp.models import CHANGE_KINDS, ChangeLog, Subscription
 from apps.mptcp.selectors import change_data, change_list
-from nfvportal.accounts.sealing import seal, unseal
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.services import Actor
-from nfvportal.jobs.each import for_each
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.live.publish import encode
-from nfvportal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import seal, unseal
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.services import Actor
+from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
+from nfvportal.portal.web.live.publish import encode
 
 SUBSCRIPTIONS_MAX: Final = 100
 BATCH: Final = 200

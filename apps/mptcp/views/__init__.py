@@ -7,8 +7,8 @@ from django.shortcuts import get_object_or_404, redirect, render
 from apps.mptcp.forms import CollectorForm, SensorForm
 from apps.mptcp.models import ConnectionState
 from apps.mptcp.selectors import capture_data, capture_list, connection_get
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.inventory.guided_form import guided_page
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.inventory.guided_form import guided_page
 
 
 @role_required(Role.VIEWER)

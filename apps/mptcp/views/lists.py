@@ -7,8 +7,8 @@ from django.shortcuts import render
 from apps.mptcp.formats.capture_options import CaptureOptions
 from apps.mptcp.models import Capture, CaptureState, ConnectionState, Verdict
 from apps.mptcp.selectors import capture_list, connection_search, domain_list, sensors_by_site
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 TOKENS_AS_TEXT = Func(
     "tokens",

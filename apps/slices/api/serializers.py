@@ -6,10 +6,10 @@ from rest_framework import serializers
 
 from apps.slices.formats.request import FIELDS
 from apps.slices.models import Slice, State
-from nfvportal.inventory.models import Site
 from nfvportal.plugins.typed_input import typed_fields
-from nfvportal.rest.fields import as_validation_error
-from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.web.rest.fields import as_validation_error
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
 
 
 class SliceSerializer(StrictModelSerializer):

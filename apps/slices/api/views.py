@@ -15,9 +15,9 @@ from apps.slices.models import Slice
 from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_delete, slice_replan, slice_save, slices_lock
 from apps.slices.services.network import RejectedError
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.rest.problems import ConflictError
-from nfvportal.rest.views import EditViewSet, tagged
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.web.rest.problems import ConflictError
+from nfvportal.portal.web.rest.views import EditViewSet, tagged
 
 
 @extend_schema_view(create=extend_schema(responses={201: SliceSerializer, 409: SliceRejectionSerializer}))

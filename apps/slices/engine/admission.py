@@ -9,7 +9,7 @@ from itertools import product
 from math import ceil, inf, log, prod
 from typing import Final, NamedTuple
 
-from nfvportal.inputs.values import format_rate
+from nfvportal.common.inputs.values import format_rate
 
 MIN_RATE_BPS: Final = 10_000
 # A suggested objective must still fit after the next measurement.

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from apps.slices.engine.admission import JITTER_FACTORS, MIN_RATE_BPS
 from apps.slices.formats.window import window_parse
-from nfvportal.inputs.notations import per_port_range
-from nfvportal.inputs.values import parse_choice, parse_port_ranges, parse_rate, parse_whole
-from nfvportal.lib.checks import fields_of, object_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import fields_of, object_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.notations import per_port_range
+from nfvportal.common.inputs.values import parse_choice, parse_port_ranges, parse_rate, parse_whole
 from nfvportal.plugins.schema import Field, checked_fields
 from nfvportal.plugins.typed_input import typed_fields
 

@@ -9,9 +9,9 @@ from typing import Any, Final
 from zoneinfo import ZoneInfo, available_timezones
 
 from apps.slices.engine.windows import DAY_MIN, Window
-from nfvportal.inputs.values import quoted, split_list
-from nfvportal.lib.checks import choice_of, fields_of, list_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, fields_of, list_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import quoted, split_list
 
 DAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 _DAY_NAMES: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")

@@ -8,7 +8,7 @@ from django.utils import timezone
 from apps.slices.engine.windows import Period
 from apps.slices.formats.request import FIELDS
 from apps.slices.formats.window import window_of
-from nfvportal.inventory.models import Site
+from nfvportal.portal.inventory.models import Site
 
 
 class State(models.TextChoices):

@@ -22,11 +22,11 @@ from apps.slices.services.network import (
     legs_of,
     query,
 )
-from nfvportal.accounts.sealing import without_secrets
-from nfvportal.interfaces.contract import NotProvidedError
-from nfvportal.inventory.models import Site
-from nfvportal.lib.checks import object_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import object_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import without_secrets
+from nfvportal.portal.interfaces.contract import NotProvidedError
+from nfvportal.portal.inventory.models import Site
 
 # A chain's latency at a lower rate is known only after another query, so a suggestion can take several rounds.
 SUGGESTION_ROUNDS: Final = 4

@@ -17,9 +17,9 @@ from apps.slices.services.admission import path_names
 from apps.slices.services.enforcement import OWNER
 from apps.slices.services.lifecycle import slice_replan, slices_lock
 from apps.slices.services.network import RejectedError, legs_of, query
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.interfaces.contract import NotProvidedError, StateConflictError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.interfaces.contract import NotProvidedError, StateConflictError
 
 HISTORY_POINTS: Final = 60
 REPLAN_AFTER_S, REPLAN_EVERY_S, REPLANS_PER_RUN = 30, 300, 5

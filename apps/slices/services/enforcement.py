@@ -7,8 +7,8 @@ from django.db import transaction
 from apps.slices.formats.request import Json
 from apps.slices.models import Slice
 from apps.slices.services.network import CALLER, chain_demand, query
-from nfvportal.interfaces.contract import NotProvidedError, StateConflictError
-from nfvportal.interfaces.services import action_run
+from nfvportal.portal.interfaces.contract import NotProvidedError, StateConflictError
+from nfvportal.portal.interfaces.services import action_run
 
 OWNER: Final = "slices"
 MIN_QUEUE_MS, MAX_QUEUE_MS = 5, 20

@@ -19,16 +19,16 @@ from apps.slices.models.slices import BUILT, Slice, State
 from apps.slices.services.admission import checked_request, path_names, slice_named, slice_plan
 from apps.slices.services.enforcement import plan_enforce, plan_progress
 from apps.slices.services.network import RejectedError, legs_of
-from nfvportal.accounts.access import AnyUser
-from nfvportal.alarms.services import alarms_clear_where
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.events.services import event_publish
-from nfvportal.interfaces.contract import NotProvidedError, StateConflictError
-from nfvportal.inventory.models import Site
-from nfvportal.jobs.each import for_each
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.alarms.services import alarms_clear_where
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.interfaces.contract import NotProvidedError, StateConflictError
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.jobs.each import for_each
 
 GATEWAY_TIMEOUT_S: Final = 60
 # A chain server may have to compile its kernels first.

@@ -13,9 +13,9 @@ from apps.slices.engine.windows import Window, peak_loads
 from apps.slices.formats.request import PREFIXES, Json, single_matches
 from apps.slices.formats.window import window_of
 from apps.slices.models import Slice
-from nfvportal.interfaces.contract import Caller, NotProvidedError, StateConflictError
-from nfvportal.interfaces.services import query_run
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import Caller, NotProvidedError, StateConflictError
+from nfvportal.portal.interfaces.services import query_run
 
 CALLER: Final = Caller.system("slices")
 # ("up" or "down", link), ("slots", site pair) or ("slice", name)

@@ -8,8 +8,8 @@ from django.db.models import Q
 from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_delete
 from apps.slices.services.network import legs_of
-from nfvportal.inventory.models import Link, Site
 from nfvportal.plugins import Consequence, Deletion, RemovalStep
+from nfvportal.portal.inventory.models import Link, Site
 
 
 def removal_steps(site: Site) -> Iterator[RemovalStep]:

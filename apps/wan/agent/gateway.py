@@ -38,12 +38,12 @@ from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
 from nfvportal.agent.ports import RoutedPort, ports_of
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.inputs.records import record
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.kernel_watch import KernelWatch
-from nfvportal.linux.realtime import PRECEDENCE, SUPPORT_PRIORITY, use_realtime
-from nfvportal.linux.repairs import RepairLog
-from nfvportal.linux.trace_records import Trace
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import record
+from nfvportal.datapath.linux.kernel_watch import KernelWatch
+from nfvportal.datapath.linux.realtime import PRECEDENCE, SUPPORT_PRIORITY, use_realtime
+from nfvportal.datapath.linux.repairs import RepairLog
+from nfvportal.datapath.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S, SILENT_EVERY_S = 5.0, 1.0

@@ -26,17 +26,17 @@ from typing import Any
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.multipath_switches import HOST_SWITCHES, SINGLE_BUFFER_SWITCHES
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.lib.checks import list_of, object_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux import netlink
-from nfvportal.linux.capabilities import adds_send_buffers
-from nfvportal.linux.kernel_watch import KernelWatch
-from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, Subflow, require_mptcp, switches_set
-from nfvportal.linux.netlink import EXISTS, GONE, Address, Netlink, NetlinkError, Route, Rule
-from nfvportal.linux.numbers import HOST_RULES, HOST_TABLES, SITE_PROTOCOL
-from nfvportal.linux.policy_routes import PolicyRoutes
-from nfvportal.linux.repairs import RepairLog, record_check
+from nfvportal.common.checks import list_of, object_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.capabilities import adds_send_buffers
+from nfvportal.datapath.linux.kernel_watch import KernelWatch
+from nfvportal.datapath.linux.mptcp import MptcpEndpoint, MptcpKernel, Subflow, require_mptcp, switches_set
+from nfvportal.datapath.linux.netlink import EXISTS, GONE, Address, Netlink, NetlinkError, Route, Rule
+from nfvportal.datapath.linux.numbers import HOST_RULES, HOST_TABLES, SITE_PROTOCOL
+from nfvportal.datapath.linux.policy_routes import PolicyRoutes
+from nfvportal.datapath.linux.repairs import RepairLog, record_check
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S = 5.0

@@ -17,22 +17,22 @@ from apps.wan.selectors.firewall import of_host
 from apps.wan.selectors.lan_hosts import host_usage, hosts_matching, last_seen, network_of
 from apps.wan.selectors.tools import TOOLS, outcome_of, runs_of
 from apps.wan.services.tools import capture_download, tool_start
-from nfvportal.accounts.access import within_sites
-from nfvportal.inputs.notations import canonical_address
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.overview.site_page import host_panels
-from nfvportal.rest.problems import ConflictError
-from nfvportal.rest.strict import StrictSerializer, check_filters, text_filter
-from nfvportal.rest.table_export import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.notations import canonical_address
+from nfvportal.portal.accounts.access import within_sites
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.overview.site_page import host_panels
+from nfvportal.portal.web.rest.problems import ConflictError
+from nfvportal.portal.web.rest.strict import StrictSerializer, check_filters, text_filter
+from nfvportal.portal.web.rest.table_export import (
     EXPORT_RESPONSES,
     FORMAT_PARAMETER,
     FileNegotiation,
     export_format,
     table_response,
 )
-from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
+from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
 
 _SITE = OpenApiParameter("site", description="name of a site")
 _HOST_FILTERS = [_SITE, OpenApiParameter("q", description="a name, or an IP or MAC address in any notation")]

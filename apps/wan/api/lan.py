@@ -16,9 +16,9 @@ from apps.wan.selectors.firewall import rule_hits
 from apps.wan.selectors.lan import LanStatus, Status
 from apps.wan.services.lan import TABLES, lan_delete, lan_save
 from apps.wan.services.leases import site_lease
-from nfvportal.accounts.access import within_sites
-from nfvportal.inventory.models import Device
-from nfvportal.rest.strict import StrictModelSerializer, check_filters, text_filter
+from nfvportal.portal.accounts.access import within_sites
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, check_filters, text_filter
 
 
 class _GatewayRowSerializer(StrictModelSerializer):

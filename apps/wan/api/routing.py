@@ -10,10 +10,10 @@ from rest_framework import serializers
 from apps.wan.models import BgpNeighbour, GatewayRouting
 from apps.wan.services.routing import NEIGHBOUR_FIELDS, SETTINGS, neighbour_save, routing_delete, routing_save
 from apps.wan.services.site_routes import routing_lock
-from nfvportal.inventory.models import Device
-from nfvportal.rest.permissions import ViewerReadsAdminWrites
-from nfvportal.rest.strict import StrictModelSerializer, text_filter
-from nfvportal.rest.views import READ_BY_SITE, EditViewSet
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.rest.permissions import ViewerReadsAdminWrites
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, text_filter
+from nfvportal.portal.web.rest.views import READ_BY_SITE, EditViewSet
 
 
 class GatewayRoutingSerializer(StrictModelSerializer):

@@ -19,8 +19,8 @@ from apps.wan.models import (
 from apps.wan.selectors import active_faults, drill_data, failover_data, link_data, map_data
 from apps.wan.selectors.internet import provider_data
 from apps.wan.services.pairs import EDITABLE, pair_fields
-from nfvportal.inventory.models import Device, Link
-from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
+from nfvportal.portal.inventory.models import Device, Link
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
 
 
 class TunnelSerializer(serializers.Serializer[Any]):

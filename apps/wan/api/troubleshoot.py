@@ -13,7 +13,7 @@ from apps.wan.engine.diagnosis import CHECKS, STATUSES
 from apps.wan.selectors import pairs_of
 from apps.wan.selectors.diagnoses import RUN_STATES, gateway_runs
 from apps.wan.services.diagnoses import diagnosis_start
-from nfvportal.rest.strict import StrictSerializer, check_filters
+from nfvportal.portal.web.rest.strict import StrictSerializer, check_filters
 
 
 class NewDiagnosisSerializer(StrictSerializer):

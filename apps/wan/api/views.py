@@ -43,26 +43,26 @@ from apps.wan.services.pairs import pair_delete, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
 from apps.wan.specs.gateway import described_pairs
 from apps.wan.specs.hosts import host_files
-from nfvportal.accounts.access import within_sites
-from nfvportal.inventory.api.csv_actions import CsvActions
-from nfvportal.inventory.api.serializers import JoinLineSerializer
-from nfvportal.inventory.enrolment import join_line, portal_url
-from nfvportal.inventory.models import Device
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.entity_tags import check_match
-from nfvportal.rest.parsers import BoundedJSONParser
-from nfvportal.rest.permissions import ViewerReadsAdminWrites
-from nfvportal.rest.strict import check_filters, choice_filter, number_filter, text_filter
-from nfvportal.rest.table_export import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import within_sites
+from nfvportal.portal.inventory.api.csv_actions import CsvActions
+from nfvportal.portal.inventory.api.serializers import JoinLineSerializer
+from nfvportal.portal.inventory.enrolment import join_line, portal_url
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.web.rest.entity_tags import check_match
+from nfvportal.portal.web.rest.parsers import BoundedJSONParser
+from nfvportal.portal.web.rest.permissions import ViewerReadsAdminWrites
+from nfvportal.portal.web.rest.strict import check_filters, choice_filter, number_filter, text_filter
+from nfvportal.portal.web.rest.table_export import (
     EXPORT_RESPONSES,
     FORMAT_PARAMETER,
     FileNegotiation,
     export_format,
     table_response,
 )
-from nfvportal.rest.table_upload import FILE_PARSERS, FILE_REQUEST, has_media_type, uploaded_table
-from nfvportal.rest.views import READ_BY_SITE, EditViewSet, ReadViewSet, accepted
+from nfvportal.portal.web.rest.table_upload import FILE_PARSERS, FILE_REQUEST, has_media_type, uploaded_table
+from nfvportal.portal.web.rest.views import READ_BY_SITE, EditViewSet, ReadViewSet, accepted
 
 MAX_SAMPLES = 10_000
 DEFAULT_SPAN = timedelta(minutes=5)

@@ -12,13 +12,13 @@ from apps.wan.models import SitePair
 from apps.wan.selectors.lan import LanStatus
 from apps.wan.specs.gateway import gateway_specs
 from apps.wan.specs.internet import uses_mode
-from nfvportal.config.models import ChangeRecord
-from nfvportal.inputs.records import record
-from nfvportal.inventory.agent_messages import NoAnswerError, Question
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import record
 from nfvportal.plugins import Cell, SitePanel
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
+from nfvportal.portal.inventory.models import Device, DeviceStatus
 
 MAX_ASKED: Final = 25
 _OF_GATEWAYS: Final = ("wan.networks", "wan.port_forwards", "wan.lan_settings")

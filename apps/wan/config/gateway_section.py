@@ -2,8 +2,8 @@
 
 from typing import Any, ClassVar
 
-from nfvportal.accounts.access import Role
-from nfvportal.config.section import Section
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.config.section import Section
 
 
 class GatewaySection(Section):

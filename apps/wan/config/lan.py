@@ -17,13 +17,13 @@ from apps.wan.models.lan import LanNetwork, ZonePolicy
 from apps.wan.selectors.renumbering import renumbering_warnings
 from apps.wan.services.lan import lan_delete, lan_save
 from apps.wan.specs.lan import MAC_BLOCKS_SINCE, unsupported_options
-from nfvportal.config.models import ChangeRecord
-from nfvportal.config.section import Data, Edit
-from nfvportal.inventory.kernel_needs import kernel_warnings
-from nfvportal.inventory.models import Device
-from nfvportal.notices.words import names_line
-from nfvportal.pages import widgets
-from nfvportal.pages.form_layout import Step
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.section import Data, Edit
+from nfvportal.portal.inventory.kernel_needs import kernel_warnings
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.notices.words import names_line
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.form_layout import Step
 
 ENDED = "apps.wan.config.effects:ended_connections"
 

@@ -18,16 +18,16 @@ from apps.wan.selectors.kernel_warnings import enabling_warnings, pair_needs
 from apps.wan.services.pairs import pair_delete, pair_fields, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
 from apps.wan.specs.gateway import described_pairs
-from nfvportal.accounts.access import Role
-from nfvportal.config.schema import object_schema
-from nfvportal.config.section import Data, Section
-from nfvportal.inputs.values import parse_flag, parse_whole
-from nfvportal.inventory.guided_form import port_input
-from nfvportal.lib.checks import fields_of, list_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages import widgets
-from nfvportal.pages.form_layout import Step
-from nfvportal.pages.widgets import ListField
+from nfvportal.common.checks import fields_of, list_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_flag, parse_whole
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.config.schema import object_schema
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.inventory.guided_form import port_input
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.form_layout import Step
+from nfvportal.portal.web.pages.widgets import ListField
 
 MAX_INDEX = 255
 ROUTER_IDS = range(128, 256)

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 from apps.wan.engine.zones import Endpoint, ZoneRule, is_comment, parse_rule, rules_of
 from apps.wan.models.lan import LanNetwork, ZonePolicy
-from nfvportal.config.models import ChangeRecord
-from nfvportal.config.section import Edit
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.section import Edit
 
 SECTION = "wan.zone_policies"
 

@@ -11,7 +11,7 @@ from apps.wan.config.gateway_section import GatewaySection
 from apps.wan.models import BgpNeighbour, GatewayRouting
 from apps.wan.services.routing import neighbour_save, routing_delete, routing_save
 from apps.wan.services.site_routes import routing_lock
-from nfvportal.config.section import Data
+from nfvportal.portal.config.section import Data
 
 
 class _RoutingSection(GatewaySection):

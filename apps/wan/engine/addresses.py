@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from ipaddress import ip_interface, ip_network
 from typing import Final
 
-from nfvportal.inputs.values import parse_ports
-from nfvportal.lib.checks import list_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_ports
 
 SHARED: Final = re.compile("([A-Za-z0-9._-]{1,15})=([0-9A-Fa-f.:]+/[0-9]+)")
 MAX_SHARED: Final = 128

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from apps.wan.engine.traffic_classes import CLASSES
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 # TABLE: unit of a limit -> what is said of a link beyond it.
 UNITS: Final = {

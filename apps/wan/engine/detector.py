@@ -56,7 +56,7 @@ from apps.wan.engine.probe_pace import ProbePace
 from apps.wan.engine.shared_pauses import LATE_INTERVALS, SharedPauses
 from apps.wan.engine.silence_habit import SilenceHabit
 from apps.wan.engine.watched_link import LinkState, WatchedLink
-from nfvportal.lib.probe_exchange import LateHeard, ProbeHeard, UnprovenHeard
+from nfvportal.common.probe_exchange import LateHeard, ProbeHeard, UnprovenHeard
 
 # What people were told of and lasted so long was a failure, however often it happens.
 FAILURE_S = 1.0

@@ -10,9 +10,9 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from apps.wan.engine.lan_values import parse_domain
-from nfvportal.inputs.records import address
-from nfvportal.inputs.values import quoted
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import address
+from nfvportal.common.inputs.values import quoted
 
 ROUTER, DNS_SERVER, TFTP_SERVER, BOOT_FILE, DOMAIN_SEARCH, SIP_SERVER, ROUTES = 3, 6, 66, 67, 119, 120, 121
 OPTION_NAMES: Final = {

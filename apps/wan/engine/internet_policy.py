@@ -9,8 +9,8 @@ from ipaddress import IPv4Address
 from typing import Final
 
 from apps.wan.engine.traffic_classes import SWITCHES, Match, parse_match
-from nfvportal.lib.checks import list_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of
+from nfvportal.common.errors import InvalidInputError
 
 UNMANAGED, LOCAL, HEADQUARTERS, OFF = "unmanaged", "local", "headquarters", "off"
 MODES: Final = (LOCAL, HEADQUARTERS, OFF)

@@ -5,9 +5,9 @@ import re
 from ipaddress import IPv4Address, IPv4Network, ip_interface, ip_network
 from typing import Final
 
-from nfvportal.inputs.records import address
-from nfvportal.inputs.values import quoted
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import address
+from nfvportal.common.inputs.values import quoted
 
 # Link-local like the ends of tunnels, and above both these and the addresses that clouds use.
 PROXY_POOL: Final = IPv4Network("169.254.192.0/18")

@@ -15,8 +15,8 @@ Source: RFC 4821 (packetization layer path MTU discovery), with probes in place 
 
 from dataclasses import dataclass
 
-from nfvportal.lib.probe_codec import SIZES
-from nfvportal.lib.probe_exchange import SIZE_EVERY_INTERVALS, SIZE_EVERY_S
+from nfvportal.common.probe_codec import SIZES
+from nfvportal.common.probe_exchange import SIZE_EVERY_INTERVALS, SIZE_EVERY_S
 
 LOST_COUNT = 4
 DEAF_TIMES = 10

@@ -7,7 +7,7 @@ agree. Source: RFC 8899.
 from dataclasses import dataclass
 from typing import Final
 
-from nfvportal.lib.probe_codec import SIZES
+from nfvportal.common.probe_codec import SIZES
 
 REPLY_WITHIN_S: Final = 1.0
 LEAST_BYTES: Final = 1280

@@ -7,9 +7,9 @@ from ipaddress import ip_network
 from typing import Final
 
 from apps.wan.engine.addresses import version_of
-from nfvportal.inputs.notations import per_port_range
-from nfvportal.lib.checks import choice_of, fields_of, list_of, object_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, fields_of, list_of, object_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.notations import per_port_range
 
 MAX_MATCHES: Final = 16
 MAX_NUMBER: Final = 2**53

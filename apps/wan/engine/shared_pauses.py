@@ -16,7 +16,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from apps.wan.engine.watched_link import WatchedLink
-from nfvportal.lib.probe_exchange import ProbeHeard
+from nfvportal.common.probe_exchange import ProbeHeard
 
 LATE_INTERVALS: Final = 1.5
 CLOCK_JUMP_S: Final = 10.0

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Final, Literal, cast
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 MATCH: Final = re.compile(r"(dscp|udp|tcp):([0-9]{1,5})(?:-([0-9]{1,5}))?")
 NAME: Final = re.compile(r"name:((?:[a-z0-9_-]{1,63}\.){0,10}[a-z0-9-]{1,63})")

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from ipaddress import ip_network
 from typing import Final, NamedTuple
 
-from nfvportal.inputs.notations import list_items
-from nfvportal.inputs.values import parse_port_range, quoted
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.notations import list_items
+from nfvportal.common.inputs.values import parse_port_range, quoted
 
 TRUSTED, INTERNET_ONLY, ISOLATED = "trusted", "internet_only", "isolated"
 ZONES: Final = {TRUSTED: "trusted", INTERNET_ONLY: "Internet only", ISOLATED: "isolated"}

@@ -21,7 +21,9 @@ from apps.wan.formats.settings import (
     STANDBY_PREEMPT_S,
     STANDBY_TIMES_S,
 )
-from nfvportal.inputs.records import (
+from nfvportal.common.checks import flag_of, list_of, object_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import (
     OMIT,
     Key,
     address,
@@ -34,8 +36,6 @@ from nfvportal.inputs.records import (
     word,
     write_record,
 )
-from nfvportal.lib.checks import flag_of, list_of, object_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
 
 MAX_PAIRS: Final = 1024
 MAX_NEIGHBOURS: Final = 8

@@ -10,8 +10,8 @@ from typing import Any, Final, NamedTuple
 
 from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.engine.multipath_switches import HOST_SWITCHES
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.linux.numbers import HOST_TABLES
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.datapath.linux.numbers import HOST_TABLES
 
 # NetworkManager's flags "enabled" and "subflow", since 1.40: it makes the endpoints itself.
 NM_SUBFLOW: Final = 0x22

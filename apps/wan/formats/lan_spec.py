@@ -17,8 +17,10 @@ from apps.wan.engine.lan_values import (
 )
 from apps.wan.engine.zones import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule, ports_text
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS, MAX_ROUTED, MAX_SUBNETS
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inputs.records import (
+from nfvportal.common.checks import flag_of, object_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.common.inputs.records import (
     OMIT,
     address,
     choice,
@@ -30,9 +32,7 @@ from nfvportal.inputs.records import (
     whole,
     word,
 )
-from nfvportal.inputs.values import parse_mac
-from nfvportal.lib.checks import flag_of, object_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_mac
 
 MAX_NETWORKS: Final = 16
 MAX_BLOCKED: Final = 256

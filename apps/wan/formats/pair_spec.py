@@ -23,8 +23,10 @@ from apps.wan.engine.map_planner import LinkWeight
 from apps.wan.engine.reservation_spec import MAX_NUMBER, TrafficMatch, parse_matches
 from apps.wan.engine.reservations import MAX_PER_PAIR, MAX_PRIORITY, MAX_QUEUE_MS, MAX_RATE_BPS, Demand, Rates
 from apps.wan.engine.traffic_classes import COPIES, SWITCHES, Match, parse_match
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inputs.records import (
+from nfvportal.common.checks import choice_of, flag_of, object_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.common.inputs.records import (
     OMIT,
     Key,
     address,
@@ -38,9 +40,7 @@ from nfvportal.inputs.records import (
     whole,
     word,
 )
-from nfvportal.lib.checks import choice_of, flag_of, object_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.probe_codec import KEY_BYTES, MAX_LINKS
+from nfvportal.common.probe_codec import KEY_BYTES, MAX_LINKS
 
 MAX_SUBNETS: Final = 64
 MAX_LISTED: Final = 256

@@ -3,9 +3,9 @@
 from typing import Final
 
 from apps.wan.engine.internet_policy import MAX_TARGETS, parse_targets
-from nfvportal.inputs.values import split_list
-from nfvportal.lib.checks import list_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import split_list
 
 MAX_HISTORY_DAYS: Final = 90
 # A site's two gateways: the defaults of the times that decide a takeover, and their limits.

@@ -4,9 +4,9 @@ import re
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inputs.records import address, or_empty, pattern, whole, word
-from nfvportal.lib.checks import flag_of
+from nfvportal.common.checks import flag_of
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.common.inputs.records import address, or_empty, pattern, whole, word
 
 MAX_CAPTURE_S, MAX_CAPTURE_BYTES, CAPTURE_PART_BYTES = 60, 4_000_000, 128_000
 # In each direction.

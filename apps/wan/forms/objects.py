@@ -11,13 +11,13 @@ from django.shortcuts import redirect
 from apps.wan.selectors.lan import LanStatus
 from apps.wan.selectors.renumbering import renumberings
 from apps.wan.services.pairs import alternatives_of
-from nfvportal.changes.edits import Applied
-from nfvportal.changes.forms import SectionForm
-from nfvportal.config.renumbering import carrying_edits
-from nfvportal.config.section import Data, Edit, object_url
-from nfvportal.inventory.kernel_needs import kernel_warnings
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.changes.edits import Applied
+from nfvportal.portal.config.changes.forms import SectionForm
+from nfvportal.portal.config.renumbering import carrying_edits
+from nfvportal.portal.config.section import Data, Edit, object_url
+from nfvportal.portal.inventory.kernel_needs import kernel_warnings
+from nfvportal.portal.inventory.models import Device
 
 
 class NetworkForm(SectionForm):

@@ -11,10 +11,10 @@ from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF
 from apps.wan.engine.traffic_classes import CLASSES, SWITCHES
 from apps.wan.engine.zones import ZONES, parse_rule
 from apps.wan.models import LanNetwork
-from nfvportal.changes.fields import MAX_CHOICES, cells_of
-from nfvportal.inventory.models import Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.widgets import Cells, ChoicesField, Input, RowsField
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.changes.fields import MAX_CHOICES, cells_of
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.web.pages.widgets import Cells, ChoicesField, Input, RowsField
 
 _ANY_CLASS: Final = Input("Class", [each.name for each in CLASSES])
 _CLASS: Final = Input("Class", SWITCHES)

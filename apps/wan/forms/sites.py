@@ -12,13 +12,13 @@ from apps.wan.models import SitePair
 from apps.wan.services.branch_table import BranchSerializer as BranchSerializer
 from apps.wan.services.branch_table import branch_arguments, branch_rows
 from apps.wan.services.branches import Uplink, branch_add, branches_add, site_add
-from nfvportal.inputs.notations import list_items, with_prefix_length
-from nfvportal.inputs.values import parse_rate
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.inventory.services import Actor
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.fields import RateField, TableForm
-from nfvportal.pages.form_layout import PageForm, Step
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.notations import list_items, with_prefix_length
+from nfvportal.common.inputs.values import parse_rate
+from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.services import Actor
+from nfvportal.portal.web.pages.fields import RateField, TableForm
+from nfvportal.portal.web.pages.form_layout import PageForm, Step
 
 MBPS = 10**6
 _PRIVATE = [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")]

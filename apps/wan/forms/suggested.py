@@ -5,9 +5,9 @@ from django.http import QueryDict
 from apps.wan.models.history import LanHost
 from apps.wan.selectors.lan import LanStatus
 from apps.wan.selectors.lan_hosts import blocking_entries, current_addresses
-from nfvportal.changes.forms import ChangeForm
-from nfvportal.config.section import Edit
-from nfvportal.inventory.models import Link
+from nfvportal.portal.config.changes.forms import ChangeForm
+from nfvportal.portal.config.section import Edit
+from nfvportal.portal.inventory.models import Link
 
 
 class BlockHostForm(ChangeForm):

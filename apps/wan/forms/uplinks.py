@@ -12,18 +12,18 @@ from apps.wan.formats.pair_spec import MAX_RANK
 from apps.wan.models import SitePair
 from apps.wan.services.headquarters import headquarters_add
 from apps.wan.specs.internet import is_internet_link
-from nfvportal.accounts.access import AnyUser
-from nfvportal.audit.journal import journal
-from nfvportal.changes.edits import Applied
-from nfvportal.changes.fields import MAX_CHOICES, form_fields
-from nfvportal.changes.forms import ChangeForm, SectionForm
-from nfvportal.config.section import Edit, object_url, section_named
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inventory.guided_form import port_input
-from nfvportal.inventory.models import Device, Interface, Link
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.form_layout import Step
-from nfvportal.pages.widgets import ListField
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.config.changes.edits import Applied
+from nfvportal.portal.config.changes.fields import MAX_CHOICES, form_fields
+from nfvportal.portal.config.changes.forms import ChangeForm, SectionForm
+from nfvportal.portal.config.section import Edit, object_url, section_named
+from nfvportal.portal.inventory.guided_form import port_input
+from nfvportal.portal.inventory.models import Device, Interface, Link
+from nfvportal.portal.web.pages.form_layout import Step
+from nfvportal.portal.web.pages.widgets import ListField
 
 PROVIDER_FIELDS: Final = ("capacity_bps", "upload_bps", "provider", "monthly_gb", "cost_per_gb")
 MANUAL: Final = "wan/guide.md#add-or-remove-an-uplink"

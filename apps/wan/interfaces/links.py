@@ -12,8 +12,8 @@ from apps.wan.selectors import FRESH, links_of_user, pairs_of
 from apps.wan.selectors.flow_links import links_of_flows
 from apps.wan.services.class_moves import class_move, class_restore
 from apps.wan.services.drains import link_drain, link_undrain
-from nfvportal.interfaces.contract import ActionResult, Caller
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import ActionResult, Caller
 
 # Input -> its lookup on a link, and what it names.
 FILTERS: Final = {

@@ -9,8 +9,8 @@ from apps.wan.selectors.capacity import capacity_of, failure_preview
 from apps.wan.selectors.reservations import reservation_list, settings_of
 from apps.wan.services.reservations import locked_reservation, reservation_release, reservation_save
 from apps.wan.specs.reservations import links_by_id
-from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import ActionResult, Caller, StateConflictError
 
 
 def link_capacity(caller: Caller, *, sites: list[str] | None, without: list[str] | None) -> dict[str, Any]:

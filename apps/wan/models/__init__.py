@@ -30,7 +30,7 @@ from apps.wan.models.validators import (
     validate_prefix,
     validate_prefixes,
 )
-from nfvportal.inventory.models import Device, Link, Site
+from nfvportal.portal.inventory.models import Device, Link, Site
 
 PREFIX_AS_INET = Cast("prefix", models.GenericIPAddressField())
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from django.db import models
 
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 
 class GatewayHealth(models.Model):

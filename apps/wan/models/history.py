@@ -4,7 +4,7 @@ from django.contrib.postgres.fields import ArrayField
 from django.db import models
 from django.db.models.functions import Now
 
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.inventory.models import Device, Site
 
 
 class PeerLoss(models.Model):

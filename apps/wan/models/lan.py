@@ -6,7 +6,7 @@ from django.db import models
 from apps.wan.engine.lan_values import network_of
 from apps.wan.engine.zones import TRUSTED, ZONES
 from apps.wan.formats.lan_spec import HEADQUARTERS, LEASE_MINUTES, MAX_VLAN, PROVIDERS, device_name
-from nfvportal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.models import Device, Interface
 
 
 class LanNetwork(models.Model):

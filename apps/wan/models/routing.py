@@ -6,8 +6,8 @@ from django.db import models
 from apps.wan.formats.gateway_spec import MAX_AS
 from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models.validators import validate_prefixes
-from nfvportal.accounts.sealing import unseal
-from nfvportal.inventory.models import Device
+from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.inventory.models import Device
 
 _AS_RANGE = (MinValueValidator(1), MaxValueValidator(MAX_AS))
 

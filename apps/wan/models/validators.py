@@ -9,7 +9,7 @@ from apps.wan.engine.addresses import bypassed_ports, is_port
 from apps.wan.engine.class_limits import parse_limit
 from apps.wan.engine.traffic_classes import CLASSES, SWITCHES, parse_match
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 MAX_REMOTE_PREFIXES = 256
 MAX_BYPASSED = 256

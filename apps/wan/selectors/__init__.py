@@ -52,9 +52,9 @@ from apps.wan.models import (
 )
 from apps.wan.selectors.internet import internet_data
 from apps.wan.specs.gateway import GATEWAY_ROWS
-from nfvportal.accounts.access import within_sites
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Link
+from nfvportal.portal.accounts.access import within_sites
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device, Link
 
 FAILOVERS_SHOWN, DRILLS_SHOWN = 20, 12
 # So far may the clocks and timers of gateways be from ours.

@@ -16,7 +16,7 @@ from apps.wan.models import GatewayRouting, Reservation, SitePair, WanLink
 from apps.wan.selectors import FRESH
 from apps.wan.specs.internet import is_internet_link, uses_mode
 from apps.wan.specs.reservations import demand_of, is_encrypted, links_by_id
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 QUALITY_WINDOW: Final = timedelta(seconds=60)
 

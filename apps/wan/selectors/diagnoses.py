@@ -12,8 +12,8 @@ from apps.wan.engine.diagnosis import CHECKS, STATUSES
 from apps.wan.mapping import at_work
 from apps.wan.models import SitePair
 from apps.wan.models.diagnoses import Diagnosis, GatewayHealth
-from nfvportal.accounts.access import AnyUser, sites_of
-from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.accounts.access import AnyUser, sites_of
+from nfvportal.portal.inventory.models import Device, DeviceStatus
 
 TIMEOUT: Final = timedelta(seconds=60)
 # State of a gateway's run -> its badge and label.

@@ -16,7 +16,7 @@ from apps.wan.engine.outages import OF_LINKS, Loss, Outage, main_cause, pair_out
 from apps.wan.models import FailoverEvent, PeerLoss
 from apps.wan.selectors import former_links_of, links_of_user
 from apps.wan.selectors.history import sql_rows
-from nfvportal.accounts.access import AnyUser
+from nfvportal.portal.accounts.access import AnyUser
 
 _FIRST_HOURS = """
     SELECT link, date_part('epoch', (SELECT min(hour) FROM wan_linkhour WHERE wan_link_id = link)) AS at_s

@@ -8,8 +8,8 @@ from apps.wan.engine.diagnosis import address_of, is_private, private_endpoint
 from apps.wan.mapping import at_work
 from apps.wan.models import SitePair, TunnelEnd, WanLink
 from apps.wan.selectors.diagnoses import Findings
-from nfvportal.alarms.services import MAX_MESSAGE_LENGTH
-from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
+from nfvportal.portal.alarms.services import MAX_MESSAGE_LENGTH
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
 
 _PROXY_ERROR = re.compile(r"(?:^|; )([\w-]+): tcp_proxy: ([^;]+)")
 

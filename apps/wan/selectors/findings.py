@@ -16,10 +16,10 @@ from apps.wan.selectors.downtime import Downtime, LinkPast
 from apps.wan.selectors.history import sql_rows
 from apps.wan.selectors.minutes import gateway_minutes_sql, period_minutes_sql
 from apps.wan.selectors.pair_lines import rate_text, size_text
-from nfvportal.inventory.models import Device, Site
-from nfvportal.pages.durations import duration_text
 from nfvportal.plugins import Finding, Period
 from nfvportal.plugins.timeline import minute_runs
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.web.pages.durations import duration_text
 
 # Limits of a minute's means.
 LOSS_RATIO, RTT_MS, JITTER_MS, FULL_SHARE, CPU_PERCENT = 0.02, 300, 30, 0.8, 90

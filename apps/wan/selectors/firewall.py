@@ -11,9 +11,9 @@ from django.utils import timezone
 from apps.wan.engine.zones import PRESET_DENIALS, rule_key, rules_of
 from apps.wan.models.history import DeniedConnection
 from apps.wan.selectors.lan import LanStatus
-from nfvportal.inventory.models import Site
-from nfvportal.pages.durations import duration_text
 from nfvportal.plugins import Cell, Finding, Period, SitePanel
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.web.pages.durations import duration_text
 
 ENTRIES_SHOWN, MAX_RULES, EXAMPLES_SHOWN = 50, 10, 3
 LOG_COLUMNS: Final = ("Last", "Source", "Destination", "Service", "Packets", "Denied by")

@@ -13,7 +13,7 @@ from apps.wan.engine.traffic_classes import OTHER
 from apps.wan.mapping import at_work
 from apps.wan.models import SitePair, SubflowLink, VirtualSubnet, prefix_overlaps
 from apps.wan.specs.gateway import described_pairs
-from nfvportal.inventory.models import DeviceStatus
+from nfvportal.portal.inventory.models import DeviceStatus
 
 # Later, the ports may belong to another connection.
 OBSERVED_WITHIN: Final = timedelta(minutes=10)

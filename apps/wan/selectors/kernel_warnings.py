@@ -8,8 +8,8 @@ from django.db.models import Q
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, UNMANAGED
 from apps.wan.models import SitePair
 from apps.wan.specs.internet import needs_proxy, uses_mode
-from nfvportal.inventory.kernel_needs import kernel_warnings
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.kernel_needs import kernel_warnings
+from nfvportal.portal.inventory.models import Device
 
 # Needs of one side only.
 SIDES: Final = {"wan.internet": "a", "wan.internet_qos": "a", "wan.backhaul": "b"}

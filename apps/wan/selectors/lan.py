@@ -16,9 +16,9 @@ from apps.wan.mapping import at_work
 from apps.wan.models.lan import LanNetwork, LanReport, LanSettings, PortForward, UsageHour
 from apps.wan.specs.internet import effective_mode
 from apps.wan.specs.lan import counts_usage
-from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
-from nfvportal.lib.wire import ROLLED_BACK
+from nfvportal.common.wire import ROLLED_BACK
 from nfvportal.plugins import State
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
 
 TALKERS_SHOWN: Final = 20
 LIVE_WITHIN: Final = timedelta(seconds=30)

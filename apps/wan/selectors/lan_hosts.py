@@ -11,9 +11,9 @@ from apps.wan.engine.zones import rules_of
 from apps.wan.models.history import LanHost
 from apps.wan.models.lan import LanNetwork, LanSettings, UsageHour
 from apps.wan.specs.lan import MAC_BLOCKS_SINCE
-from nfvportal.accounts.access import AnyUser, within_sites
-from nfvportal.inputs.notations import canonical_address, is_address
-from nfvportal.inventory.models import Device
+from nfvportal.common.inputs.notations import canonical_address, is_address
+from nfvportal.portal.accounts.access import AnyUser, within_sites
+from nfvportal.portal.inventory.models import Device
 
 
 def hosts_of(user: AnyUser) -> QuerySet[LanHost]:

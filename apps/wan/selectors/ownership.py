@@ -10,9 +10,9 @@ from apps.wan.engine.zones import rules_of
 from apps.wan.formats.lan_spec import is_mac
 from apps.wan.models import LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
 from apps.wan.models.lan import LanSettings
-from nfvportal.inventory.models import Device, LinkKind
-from nfvportal.inventory.selectors import links_of
 from nfvportal.plugins import PortUse
+from nfvportal.portal.inventory.models import Device, LinkKind
+from nfvportal.portal.inventory.selectors import links_of
 
 
 def own_pairs(device_id: int, names: Collection[str | int]) -> Iterable[str]:

@@ -13,7 +13,7 @@ from apps.wan.events import AgentData, PairData, PairLink
 from apps.wan.models import SitePair
 from apps.wan.selectors import FRESH
 from apps.wan.selectors.summaries import pair_summaries
-from nfvportal.pages.durations import duration_text
+from nfvportal.portal.web.pages.durations import duration_text
 
 # TABLE: state of a row -> its label. Worst first.
 STATES: Final = {

@@ -6,9 +6,9 @@ from typing import Literal
 
 from apps.wan.engine.lan_values import parse_gateway_address
 from apps.wan.models.lan import LanNetwork
-from nfvportal.config.models import ChangeRecord
-from nfvportal.config.renumbering import Renumbering, orphan_warnings
-from nfvportal.config.section import Data
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.renumbering import Renumbering, orphan_warnings
+from nfvportal.portal.config.section import Data
 
 _VERSIONS: dict[str, Literal[4, 6]] = {"address": 4, "address6": 6}
 

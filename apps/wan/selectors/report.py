@@ -10,8 +10,8 @@ from apps.wan.events import ClassVolume, LinkReport, SiteReport
 from apps.wan.models import ClassMonth
 from apps.wan.selectors.downtime import Downtime, LinkPast
 from apps.wan.selectors.history import sql_rows
-from nfvportal.accounts.access import AnyUser
-from nfvportal.notices.models import Silence, is_among
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.notices.models import Silence, is_among
 
 _MEASURED: Final = """
     SELECT wan_link_id, sum(heard_count) * 60 AS heard_s, max(rtt_ms_max) AS rtt_ms_max,

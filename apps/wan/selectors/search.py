@@ -10,9 +10,9 @@ from apps.wan.models import TunnelEnd
 from apps.wan.models.lan import DhcpReservation, LanNetwork, PortForward
 from apps.wan.selectors import links_of_user
 from apps.wan.selectors.lan_hosts import hosts_matching, hosts_of
-from nfvportal.accounts.access import AnyUser, within_sites
-from nfvportal.inputs.notations import canonical_address, is_address, with_prefix_length
+from nfvportal.common.inputs.notations import canonical_address, is_address, with_prefix_length
 from nfvportal.plugins import SearchHit
+from nfvportal.portal.accounts.access import AnyUser, within_sites
 
 
 def search_hosts(user: AnyUser, text: str, limit: int) -> list[SearchHit]:

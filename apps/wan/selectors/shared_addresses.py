@@ -3,7 +3,7 @@
 from django.db.models import Q
 
 from apps.wan.models import LanNetwork, Standby
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 
 def shared_addresses(device: Device) -> set[str]:

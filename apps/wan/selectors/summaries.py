@@ -18,7 +18,7 @@ from apps.wan.events import AgentData, DrainData, LinkStateName, PairData, PairE
 from apps.wan.mapping import state_rank
 from apps.wan.models import LinkState, MapEpoch, SitePair, Standby, WanLink
 from apps.wan.selectors import FRESH, busier_bps, pair_snapshot, pairs_of
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 PAIR_KEYS_OF_LIST: Final = ("links", "virtual_subnets", "map", "subflows", "failovers", "agents", "goodput")
 # Name -> description; each name begins with ``nfvportal_``.

@@ -9,8 +9,8 @@ from apps.wan.models import Standby
 from apps.wan.specs.gateway import pairs_of_device
 from apps.wan.specs.internet import needs_proxy
 from nfvportal.agent.packages import COMMAND
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.inventory.takeovers import readiness_of
+from nfvportal.portal.fleet.takeovers import readiness_of
+from nfvportal.portal.inventory.models import Device, DeviceStatus
 
 # What an agent reports -> what the page says.
 UPLINK_STATES: Final = {

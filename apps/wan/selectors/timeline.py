@@ -22,9 +22,9 @@ from apps.wan.selectors.findings import (
 from apps.wan.selectors.firewall import denial_findings
 from apps.wan.selectors.history import sql_rows
 from apps.wan.selectors.minutes import gateway_minutes_sql, period_minutes_sql
-from nfvportal.accounts.access import AnyUser
-from nfvportal.inventory.models import Device, Site
 from nfvportal.plugins import Mark, Period, Series, SiteHistory, Track
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.inventory.models import Device, Site
 
 MAX_LINKS, MAX_GATEWAYS, MAX_FAILOVERS = 8, 4, 200
 MINUTES_KEPT: Final = timedelta(days=32)

@@ -8,7 +8,7 @@ from django.utils import timezone
 
 from apps.wan.formats.tools import Capture, Lookup, SpeedTest
 from apps.wan.models.history import ToolRun, ToolState
-from nfvportal.accounts.access import AnyUser, Role, has_role, within_sites
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role, within_sites
 
 KEPT: Final = timedelta(days=1)
 # A run that is not over by then has lost its worker.

@@ -7,9 +7,9 @@ from django.utils import timezone
 from apps.wan.models import FailoverEvent
 from apps.wan.selectors import failover_list
 from apps.wan.services.announcements import announce_failover_facts
-from nfvportal.alarms.selectors import alarm_list
-from nfvportal.alarms.services import alarm_take
-from nfvportal.audit.services import audit_record
+from nfvportal.portal.alarms.selectors import alarm_list
+from nfvportal.portal.alarms.services import alarm_take
+from nfvportal.portal.audit.services import audit_record
 
 
 def failover_acknowledge(*, failover: FailoverEvent, user: User) -> FailoverEvent:

@@ -27,12 +27,12 @@ from apps.wan.selectors.internet import provider_data, provider_faults
 from apps.wan.selectors.quality import POOR_MINUTES, poor_links
 from apps.wan.specs.gateway import interfaces_of, pair_problem, proxy_problem
 from apps.wan.specs.internet import needs_proxy
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import AlarmReport, alarms_update
-from nfvportal.events.bulk_reactions import is_storm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Interface
-from nfvportal.jobs.each import for_each
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import AlarmReport, alarms_update
+from nfvportal.portal.events.bulk_reactions import is_storm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Interface
+from nfvportal.portal.jobs.each import for_each
 
 # Probes alone are more than this on a link that carries them; what arrives although nobody hears it was dropped later.
 CARRYING_BPS = 10_000

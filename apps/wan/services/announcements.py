@@ -36,9 +36,15 @@ from apps.wan.selectors import (
 )
 from apps.wan.services.reports import KnownLink
 from apps.wan.specs.gateway import pairs_of_device
-from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.models import Device
-from nfvportal.live.publish import followed, followed_kinds, followed_topics, publish, publish_latest
+from nfvportal.portal.inventory.bulk import defer
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.live.publish import (
+    followed,
+    followed_kinds,
+    followed_topics,
+    publish,
+    publish_latest,
+)
 
 LIST_TOPIC = "wan"
 PAGE_TOPIC = "wan_list"

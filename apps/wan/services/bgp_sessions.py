@@ -11,12 +11,12 @@ from apps.wan.formats.gateway_spec import MAX_NEIGHBOURS
 from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models import BgpNeighbour
 from apps.wan.services.site_routes import routing_lock, site_routes_refresh
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.events.models import Event
-from nfvportal.inputs import records
-from nfvportal.inventory.desired_states import device_announce
-from nfvportal.lib.checks import flag_of, list_of, object_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import flag_of, list_of, object_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs import records
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.desired_states import device_announce
 
 logger = logging.getLogger(__name__)
 BGP_DOWN: Final = "wan.bgp_down"

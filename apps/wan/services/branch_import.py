@@ -9,13 +9,13 @@ from django.template.defaultfilters import pluralize
 
 from apps.wan.services.branch_table import BranchSerializer
 from apps.wan.services.branches import branches_create
-from nfvportal.audit.models import AuditEntry
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.bulk import bulk_changes
-from nfvportal.inventory.table_cells import validated
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.bulk import bulk_changes
+from nfvportal.portal.inventory.tables.table_cells import validated
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
 
 KIND: Final = "wan.import_branches"
 CHECKPOINT_EVERY: Final = 25

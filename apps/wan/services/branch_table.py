@@ -6,13 +6,13 @@ from typing import Any
 from rest_framework import serializers
 
 from apps.wan.services.branches import Uplink
-from nfvportal.inputs.tables import TableContent, read_table
-from nfvportal.inputs.text import place
-from nfvportal.inventory.models import MAX_RATE_BPS, Device, Interface
-from nfvportal.inventory.table_cells import CellReader, validated
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.fields import RateField
-from nfvportal.rest.strict import StrictSerializer
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.tables import TableContent, read_table
+from nfvportal.common.inputs.text import place
+from nfvportal.portal.inventory.models import MAX_RATE_BPS, Device, Interface
+from nfvportal.portal.inventory.tables.table_cells import CellReader, validated
+from nfvportal.portal.web.rest.fields import RateField
+from nfvportal.portal.web.rest.strict import StrictSerializer
 
 
 class UplinkSerializer(StrictSerializer):

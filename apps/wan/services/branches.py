@@ -9,13 +9,13 @@ from apps.wan.engine.addresses import of_version
 from apps.wan.models import LanNetwork, SitePair
 from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, capacity_check, pair_save
-from nfvportal.audit.journal import journal
-from nfvportal.inventory.bulk import bulk_changes
-from nfvportal.inventory.enrolment import UNNAMED, enrolment_open, enrolments_open
-from nfvportal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind, Site
-from nfvportal.inventory.selectors import free_tunnel_ports
-from nfvportal.inventory.services import Actor, entity_save
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.inventory.bulk import bulk_changes
+from nfvportal.portal.inventory.enrolment import UNNAMED, enrolment_open, enrolments_open
+from nfvportal.portal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind, Site
+from nfvportal.portal.inventory.selectors import free_tunnel_ports
+from nfvportal.portal.inventory.services import Actor, entity_save
 
 GATEWAY = "wan.gateway"
 # The jitter of Internet paths causes false failovers at the default interval, which suits leased lines.

@@ -9,7 +9,7 @@ from apps.wan.mapping import is_in_service
 from apps.wan.models import SitePair, WanLink
 from apps.wan.selectors import map_get
 from apps.wan.services.pairs import pair_save
-from nfvportal.interfaces.contract import StateConflictError
+from nfvportal.portal.interfaces.contract import StateConflictError
 
 
 @transaction.atomic

@@ -14,15 +14,15 @@ from apps.wan.models.diagnoses import Diagnosis, GatewayHealth
 from apps.wan.selectors.diagnoses import gateway_runs
 from apps.wan.services.reports import listed_rows
 from apps.wan.services.rows import NAME
-from nfvportal.accounts.access import AnyUser
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.audit.services import audit_record
-from nfvportal.bulk_sql import rows_lock, rows_update
-from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Batch, count, text
-from nfvportal.testbed.services import lab_links
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.base.bulk_sql import rows_lock, rows_update
+from nfvportal.portal.demo.services import lab_links
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, text
+from nfvportal.portal.inventory.desired_states import devices_mark
 
 _sentences = text(re.compile(".{0,2000}", re.DOTALL))
 RESULT: Final = Batch(

@@ -10,8 +10,8 @@ from apps.wan.models import Drill, DrillState, SitePair, WanLink
 from apps.wan.services.announcements import announce_pair
 from apps.wan.services.maps import map_replan
 from apps.wan.services.standbys import with_standbys_mark
-from nfvportal.events.services import event_publish
-from nfvportal.interfaces.contract import StateConflictError
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.interfaces.contract import StateConflictError
 
 
 @transaction.atomic

@@ -15,10 +15,10 @@ from apps.wan.mapping import at_work, worst_state
 from apps.wan.models import Drill, DrillState, SitePair, WanLink
 from apps.wan.services.announcements import announce_drills
 from apps.wan.services.standbys import with_standbys_mark
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.models import DeviceStatus
-from nfvportal.inventory.services import Actor
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.models import DeviceStatus
+from nfvportal.portal.inventory.services import Actor
 
 OPEN: Final = (DrillState.PLANNED, DrillState.RUNNING)
 # Later than this, people may be back at work.

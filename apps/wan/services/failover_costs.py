@@ -11,9 +11,9 @@ from apps.wan.mapping import worst_state
 from apps.wan.models import FailoverEvent
 from apps.wan.selectors import ARRIVALS, arrivals_of, failover_list, traffic_bins, wan_link_list
 from apps.wan.services.announcements import announce_failover_facts
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.jobs.each import for_each
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs.each import for_each
 
 COST_WINDOW_S = 2.0
 BEFORE_S = 2.0

@@ -24,8 +24,8 @@ from apps.wan.services.reports import (
     moment_of,
     report_of,
 )
-from nfvportal.bulk_sql import rows_update
-from nfvportal.events.models import Event
+from nfvportal.portal.base.bulk_sql import rows_update
+from nfvportal.portal.events.models import Event
 
 COST_DELAY = timedelta(seconds=2.8)
 # Failovers that ended this long before a report are not considered for it.

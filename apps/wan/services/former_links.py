@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 from django.utils import timezone
 
 from apps.wan.models import FailoverEvent, FormerLink, SitePair, WanLink
-from nfvportal.inventory.models import Link
+from nfvportal.portal.inventory.models import Link
 
 
 def links_remember(*, rows: Iterable[WanLink]) -> None:

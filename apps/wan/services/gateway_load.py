@@ -10,7 +10,7 @@ from django.utils import timezone
 from apps.wan.services.minutes import MINUTES_KEPT
 from apps.wan.services.rows import MAX_COUNT, DeviceBatches, device_rows
 from apps.wan.services.samples import days_make, is_storable
-from nfvportal.southbound.sample_rows import Batch, count, number
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, number
 
 LOAD: Final = Batch(
     "load",

@@ -7,11 +7,11 @@ from apps.wan.models import GatewayRouting, SitePair
 from apps.wan.services.pairs import alternatives_of, pair_save
 from apps.wan.services.routing import routing_save
 from apps.wan.specs.internet import is_internet_link
-from nfvportal.inventory.bulk import bulk_changes
-from nfvportal.inventory.models import Interface, Link
-from nfvportal.inventory.selectors import free_tunnel_ports
-from nfvportal.inventory.services import Actor, entity_save
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.bulk import bulk_changes
+from nfvportal.portal.inventory.models import Interface, Link
+from nfvportal.portal.inventory.selectors import free_tunnel_ports
+from nfvportal.portal.inventory.services import Actor, entity_save
 
 _COPIED: Final = (
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),

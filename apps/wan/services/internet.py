@@ -15,11 +15,11 @@ from apps.wan.services.announcements import announce_pairs
 from apps.wan.services.reports import known_links, listed_rows
 from apps.wan.services.rows import NAME
 from apps.wan.specs.internet import falls_back, is_internet_link, uses_mode
-from nfvportal.bulk_sql import rows_update
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Link
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Batch, count, text
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.base.bulk_sql import rows_update
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, text
+from nfvportal.portal.inventory.models import Link
 
 _FLAGS: Final = ("is_active", "has_route")
 PROVIDER: Final = Batch(

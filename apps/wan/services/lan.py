@@ -20,12 +20,12 @@ from apps.wan.services.port_forwards import forwards_check
 from apps.wan.services.routing import gateway_check
 from apps.wan.services.site_routes import policy_users_mark, routing_lock, with_peers_mark
 from apps.wan.services.standbys import with_standbys_mark
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.services import Actor, fields_clean, validation_reported
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.bulk import defer
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
 LanRow = LanNetwork | DhcpReservation | PortForward | LanSettings | ZonePolicy
 

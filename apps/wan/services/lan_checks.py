@@ -30,15 +30,15 @@ from apps.wan.models import VirtualSubnet, prefix_overlaps
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
 from apps.wan.selectors.shared_addresses import shared_addresses
 from apps.wan.specs.lan import site_prefixes
-from nfvportal.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
-from nfvportal.inputs.notations import list_items
-from nfvportal.inputs.records import address, prefix
-from nfvportal.inputs.values import parse_mac, parse_port_ranges, quoted
-from nfvportal.inventory.models import Link, Site
-from nfvportal.inventory.ports import ports_check
-from nfvportal.lib.checks import choice_of, list_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, list_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
+from nfvportal.common.inputs.notations import list_items
+from nfvportal.common.inputs.records import address, prefix
+from nfvportal.common.inputs.values import parse_mac, parse_port_ranges, quoted
 from nfvportal.plugins import PortUse
+from nfvportal.portal.inventory.models import Link, Site
+from nfvportal.portal.inventory.ports import ports_check
 
 
 def network_clean(row: LanNetwork) -> None:

@@ -17,10 +17,10 @@ from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSetti
 from apps.wan.services.reports import MAX_AT_S, moment_of
 from apps.wan.services.rows import DeviceBatches, DeviceRows, device_rows
 from apps.wan.specs.lan import counts_usage
-from nfvportal.bulk_sql import rows_lock, rows_update
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.jobs.retention import rows_delete
-from nfvportal.southbound.sample_rows import Batch, count, number, text
+from nfvportal.portal.base.bulk_sql import rows_lock, rows_update
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, number, text
+from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.jobs.retention import rows_delete
 
 MAX_ADDRESSES: Final = 12
 # Former rules keep their hits for a revert.

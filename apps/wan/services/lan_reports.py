@@ -22,13 +22,13 @@ from apps.wan.services.reports import moment_of
 from apps.wan.services.rows import NAME, DeviceBatches, DeviceRows, rows_of
 from apps.wan.services.samples import LATE_AT_MOST, is_storable
 from apps.wan.services.standbys import with_standbys_mark
-from nfvportal.bulk_sql import rows_lock, rows_update
-from nfvportal.events.models import Event
-from nfvportal.inputs.records import address, read_record, write_record
-from nfvportal.inventory.desired_states import device_announce
-from nfvportal.lib.checks import whole_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Batch, keeps_limits, number, text
+from nfvportal.common.checks import whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import address, read_record, write_record
+from nfvportal.portal.base.bulk_sql import rows_lock, rows_update
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, keeps_limits, number, text
+from nfvportal.portal.inventory.desired_states import device_announce
 
 KEPT_PER_HOUR: Final = 200
 USUAL_LEASE_MINUTES: Final = 720

@@ -8,9 +8,9 @@ from apps.wan.formats.gateway_spec import SITE_LEASE
 from apps.wan.models import SitePair
 from apps.wan.selectors import pair_snapshot
 from apps.wan.services.announcements import watched_pairs
-from nfvportal.accounts.access import AnyUser
-from nfvportal.inventory.leases import lease_request
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.fleet.leases import lease_request
+from nfvportal.portal.inventory.models import Device, Site
 
 ROLE: Final = "wan.gateway"
 

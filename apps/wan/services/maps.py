@@ -11,12 +11,12 @@ from apps.wan.models import LinkState, MapEpoch, SitePair
 from apps.wan.services.announcements import announce_maps
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs.gateway import described_pairs
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.events.models import Event
-from nfvportal.events.services import events_publish
-from nfvportal.jobs.each import for_each
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import events_publish
+from nfvportal.portal.jobs.each import for_each
 
 GATEWAYS = "gateways"
 

@@ -29,17 +29,17 @@ from apps.wan.specs.gateway import (
     link_counts,
     probe_interval_ms,
 )
-from nfvportal.accounts.sealing import seal
-from nfvportal.alarms.services import alarms_clear_where
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.models import Device, Link
-from nfvportal.inventory.ports import ports_check
-from nfvportal.inventory.services import Actor, fields_clean, validation_reported
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.probe_codec import KEY_BYTES, MAX_LINKS
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.probe_codec import KEY_BYTES, MAX_LINKS
 from nfvportal.plugins import PortUse
+from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.alarms.services import alarms_clear_where
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.bulk import defer
+from nfvportal.portal.inventory.models import Device, Link
+from nfvportal.portal.inventory.ports import ports_check
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
 EDITABLE = (
     *("name", "gateway_a", "gateway_b", "remote_prefixes", "headquarters_rank"),

@@ -12,9 +12,9 @@ from apps.wan.engine.pair_verdict import RECEIVING
 from apps.wan.models import PeerLoss, SitePair
 from apps.wan.selectors.minutes import minutes_sql
 from apps.wan.services.reports import MAX_AT_S, moment_of
-from nfvportal.bulk_sql import rows_update
-from nfvportal.events.models import Event
-from nfvportal.southbound.sample_rows import number
+from nfvportal.portal.base.bulk_sql import rows_update
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.southbound.sample_rows import number
 
 SILENT, HEARING = "wan.all_silent", "wan.hearing_again"
 # A headquarters that loses its uplink notices that for all its branches within this time.

@@ -13,8 +13,8 @@ from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_FORWARDS, PROTOCOLS, PRO
 from apps.wan.models import SitePair
 from apps.wan.models.lan import PortForward
 from apps.wan.specs.internet import is_internet_link
-from nfvportal.inventory.models import TUNNEL_PORTS, Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device
 
 SSH: Final = range(22, 23)
 _BOTH: Final[tuple[Literal["tcp", "udp"], ...]] = ("tcp", "udp")

@@ -26,10 +26,10 @@ from apps.wan.services import (
 )
 from apps.wan.services.announcements import announce_agents
 from apps.wan.specs.gateway import described_pairs
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.jobs.turns import next_turn
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs.turns import next_turn
 
 PAIRS_AT_ONCE: Final = 400
 

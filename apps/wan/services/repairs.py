@@ -1,8 +1,8 @@
 """Raises an alarm for a device whose agent keeps restoring the same kernel state."""
 
-from nfvportal.alarms.services import alarm_report
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms.services import alarm_report
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 
 MAX_SUMMARY_LENGTH = 300
 

@@ -14,8 +14,8 @@ from django.utils import timezone
 
 from apps.wan.events import LINK_STATES
 from apps.wan.services.rows import NAME
-from nfvportal.events.models import Event
-from nfvportal.southbound.sample_rows import Batch, keeps_limits, number, text
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, keeps_limits, number, text
 
 logger = logging.getLogger(__name__)
 MAX_AT_S: Final = 4_102_444_800  # the year 2100

@@ -15,7 +15,7 @@ from apps.wan.engine.reservations import MAX_RATE_BPS
 from apps.wan.models import ReservationReport
 from apps.wan.services.rows import MAX_COUNT, NAME, rows_of
 from apps.wan.services.samples import is_storable
-from nfvportal.southbound.sample_rows import Batch, Columns, count, number, text
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, Columns, count, number, text
 
 RECENT_S: Final = 10.0
 MAX_RECENT_REPORTS: Final = 10

@@ -17,9 +17,9 @@ from apps.wan.models.reservations import REMOVED
 from apps.wan.selectors.capacity import booked_rates, bookings, chosen_links
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs.reservations import is_encrypted, links_by_id
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Link
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Link
 
 NAME: Final = re.compile(r"[A-Za-z0-9._:-]{1,100}")
 PORTAL_PATH: Final = re.compile(r"(/[A-Za-z0-9._:~%-]+)*/?")

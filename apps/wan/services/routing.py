@@ -10,15 +10,15 @@ from apps.wan.formats.gateway_spec import MAX_NEIGHBOURS, parse_password, parse_
 from apps.wan.models import BgpNeighbour, GatewayRouting, Standby
 from apps.wan.services.bgp_sessions import alarm_key
 from apps.wan.services.site_routes import routing_lock, site_routes_refresh, with_peers_mark
-from nfvportal.accounts.sealing import seal
-from nfvportal.alarms.services import alarms_clear_where
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.services import Actor, fields_clean, validation_reported
-from nfvportal.lib.checks import list_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.alarms.services import alarms_clear_where
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.bulk import defer
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
 SETTINGS: Final = ("connects_branches", "public_addresses")
 NEIGHBOUR_FIELDS: Final = (

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from prometheus_client import Counter
 
-from nfvportal.southbound.sample_rows import Batch, Columns, count, number, text, valid_rows
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, Columns, count, number, text, valid_rows
 
 MAX_MS: Final = 3_600_000.0
 MAX_BPS: Final = 1e13

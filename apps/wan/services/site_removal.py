@@ -13,8 +13,8 @@ from apps.wan.models.lan import DhcpReservation, LanNetwork, PortForward, ZonePo
 from apps.wan.services.pairs import pairs_delete
 from apps.wan.services.routing import routing_delete
 from apps.wan.specs.gateway import described_pairs
-from nfvportal.inventory.models import Device, Site
 from nfvportal.plugins import Consequence, Deletion, RemovalStep
+from nfvportal.portal.inventory.models import Device, Site
 
 NAMES_SHOWN: Final = 10
 

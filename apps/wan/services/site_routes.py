@@ -15,8 +15,8 @@ from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, VirtualSubnet
 from apps.wan.models.lan import LanSettings, ZonePolicy
 from apps.wan.services.standbys import with_standbys_mark
-from nfvportal.inventory.desired_states import device_announce
-from nfvportal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.desired_states import device_announce
+from nfvportal.portal.inventory.models import Device, Interface
 
 _LOCK: Final = 0x6E667672  # "nfvr"
 

@@ -14,20 +14,20 @@ from apps.wan.models import SitePair, Standby
 from apps.wan.selectors.takeover import SYNC_STATES, UPLINK_STATES
 from apps.wan.services.announcements import announce_pairs
 from apps.wan.specs.gateway import pairs_of_device
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.audit.journal import journal, recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.events.models import Event
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.enrolment import enrolment_open
-from nfvportal.inventory.models import DesiredState, Device, DeviceKind, DeviceStatus
-from nfvportal.inventory.services import Actor, entity_save
-from nfvportal.inventory.takeovers import standby_set
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Batch, keeps_limits, text
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.audit.journal import journal, recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, keeps_limits, text
+from nfvportal.portal.fleet.takeovers import standby_set
+from nfvportal.portal.inventory.bulk import defer
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.enrolment import enrolment_open
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceKind, DeviceStatus
+from nfvportal.portal.inventory.services import Actor, entity_save
 
 BOTH_ACTIVE: Final = "wan.both_active"
 _HEALTH: Final = {"uplinks": tuple(UPLINK_STATES), "sync": tuple(SYNC_STATES)}

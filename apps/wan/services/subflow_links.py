@@ -8,8 +8,8 @@ from django.utils import timezone
 from apps.wan.services.announcements import announce_subflows
 from apps.wan.services.rows import SUBFLOWS, rows_of
 from apps.wan.services.samples import is_storable
-from nfvportal.inventory.models import Device
-from nfvportal.southbound.sample_rows import Columns
+from nfvportal.portal.fleet.southbound.sample_rows import Columns
+from nfvportal.portal.inventory.models import Device
 
 
 def subflow_links_ingest(*, device_id: int, columns: Columns) -> None:

@@ -17,8 +17,8 @@ from apps.wan.models import LanNetwork, SitePair, VirtualSubnet, prefix_overlaps
 from apps.wan.services.site_routes import routing_lock
 from apps.wan.specs.gateway import interfaces_of, proxy_addresses
 from apps.wan.specs.hosts import SUBFLOW_LIMIT, Network
-from nfvportal.inventory.models import Interface, Link
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Interface, Link
 
 # Subnets get their links in the order of their indexes, so these come after all others.
 PROXY_INDEXES: Final = range(240, 256)

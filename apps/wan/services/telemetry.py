@@ -36,8 +36,8 @@ from apps.wan.services.rows import (
 )
 from apps.wan.services.samples import BIN_COLUMNS, is_storable, samples_copy
 from apps.wan.services.subflow_links import subflow_links_ingest
-from nfvportal.inventory.models import Device
-from nfvportal.southbound.sample_rows import Columns
+from nfvportal.portal.fleet.southbound.sample_rows import Columns
+from nfvportal.portal.inventory.models import Device
 
 _Ingest = Callable[[DeviceBatches], None]
 

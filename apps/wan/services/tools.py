@@ -16,17 +16,17 @@ from apps.wan.models import WanLink
 from apps.wan.models.history import ToolRun, ToolState
 from apps.wan.selectors.tools import TOOLS, running_runs
 from apps.wan.services.rows import MAX_BPS, MAX_COUNT, MAX_MS
-from nfvportal.accounts.access import has_role
-from nfvportal.audit.services import audit_record
 from nfvportal.celery import app
-from nfvportal.inputs.records import read_record
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.agent_messages import NoAnswerError, Question
-from nfvportal.inventory.desired_states import device_announce
-from nfvportal.inventory.models import Device
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.southbound.sample_rows import Check, count, number, text
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import read_record
+from nfvportal.portal.accounts.access import has_role
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.fleet.southbound.sample_rows import Check, count, number, text
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
+from nfvportal.portal.inventory.desired_states import device_announce
+from nfvportal.portal.inventory.models import Device
 
 ROLE: Final = "wan.gateway"
 # Each run holds one of the three job workers.

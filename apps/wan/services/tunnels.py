@@ -18,11 +18,11 @@ from apps.wan.services.reports import MAX_AT_S, known_links, listed_rows, moment
 from apps.wan.services.rows import NAME
 from apps.wan.services.site_routes import with_peers_mark
 from apps.wan.services.standbys import with_standbys_mark
-from nfvportal.accounts.sealing import seal
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.lib.probe_codec import KEY_BYTES
-from nfvportal.southbound.sample_rows import Batch, number, text
+from nfvportal.common.probe_codec import KEY_BYTES
+from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, number, text
+from nfvportal.portal.inventory.models import Device
 
 TUNNEL: Final = Batch(
     "tunnel",

@@ -1,4 +1,4 @@
-"""What gateways shall do: functions of the database, see ``nfvportal/desired.py``."""
+"""What gateways shall do: functions of the database, see ``inventory/desired.py``."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -49,11 +49,11 @@ from apps.wan.specs.internet import class_matches, internet_policy, needs_proxy,
 from apps.wan.specs.lan import LanSpecs, lan_for_agent
 from apps.wan.specs.reservations import reservation_specs
 from apps.wan.specs.routing import RoutingSpecs
-from nfvportal.accounts.sealing import unseal
-from nfvportal.desired import Spec, Words
-from nfvportal.inputs.records import read_record
-from nfvportal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, LinkKind
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import read_record
+from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.inventory.desired import Spec, Words
+from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, LinkKind
 
 Address = IPv4Interface | IPv6Interface
 # What is read along with a site pair.

@@ -1,4 +1,4 @@
-"""What hosts and the lab's senders shall do: functions of the database, see ``nfvportal/desired.py``."""
+"""What hosts and the lab's senders shall do: functions of the database, see ``inventory/desired.py``."""
 
 import contextlib
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,10 +11,10 @@ from django.template.defaultfilters import pluralize
 from apps.wan.formats.host_settings import SettingsFile, host_settings
 from apps.wan.models import LanNetwork, SitePair, VirtualSubnet
 from apps.wan.specs.gateway import Address, addresses_of, ipv4_of, pair_pages, pairs_of_device
-from nfvportal.desired import Spec, Words
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.testbed.demo import is_traffic_heavy
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.demo.demo import is_traffic_heavy
+from nfvportal.portal.inventory.desired import Spec, Words
+from nfvportal.portal.inventory.models import Device, Interface
 
 Network = IPv4Network | IPv6Network
 SUBFLOW_LIMIT = 8  # of the kernel, for endpoints and subflows alike

@@ -15,7 +15,7 @@ from apps.wan.engine.internet_policy import (
 from apps.wan.engine.traffic_classes import CLASSES, Match, TrafficClass, parse_match
 from apps.wan.formats.pair_spec import MAX_LISTED, ClassAccess, InternetPolicy
 from apps.wan.models import SitePair
-from nfvportal.inventory.models import Link
+from nfvportal.portal.inventory.models import Link
 
 
 def is_internet_link(link: Link) -> bool:

@@ -26,7 +26,7 @@ from apps.wan.formats.lan_spec import (
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.models import BgpNeighbour, SitePair, VirtualSubnet
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, PortForward
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.inventory.models import Device, Site
 
 MAC_BLOCKS_SINCE: Final = (0, 12)
 

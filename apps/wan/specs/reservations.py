@@ -6,7 +6,7 @@ from apps.wan.engine.reservation_spec import parse_matches
 from apps.wan.engine.reservations import MAX_RATE_BPS, Demand, Rates
 from apps.wan.formats.pair_spec import ReservationSpec
 from apps.wan.models import Reservation, SitePair, WanLink
-from nfvportal.inventory.models import Link
+from nfvportal.portal.inventory.models import Link
 
 
 def is_encrypted(link: Link) -> bool:

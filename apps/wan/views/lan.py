@@ -10,9 +10,9 @@ from apps.wan.forms.objects import GatewayPolicyForm, HeadquartersForm
 from apps.wan.forms.uplinks import PROVIDER_FIELDS, BackupForm, UplinkAddForm, UplinkForm
 from apps.wan.models import WanLink
 from apps.wan.selectors.lan import LanStatus
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.changes.pages import change_page, object_page
-from nfvportal.inventory.models import Device
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.config.changes.pages import change_page, object_page
+from nfvportal.portal.inventory.models import Device
 
 # Part of an address -> its section, and the tab that lists the objects.
 KINDS: Final = {

@@ -23,11 +23,11 @@ from apps.wan.selectors.lan_hosts import (
 )
 from apps.wan.selectors.pair_lines import size_text
 from apps.wan.services.leases import site_lease
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.changes.pages import change_page
-from nfvportal.overview.site_page import host_panels, labelled_panels
-from nfvportal.pages.listing import Column, listing_of
 from nfvportal.plugins import Cell, SitePanel
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.config.changes.pages import change_page
+from nfvportal.portal.overview.site_page import host_panels, labelled_panels
+from nfvportal.portal.web.pages.listing import Column, listing_of
 
 COLUMNS: Final = (
     Column("Host", "name", "name"),

@@ -22,14 +22,14 @@ from apps.wan.services.branch_import import branch_import_start
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
 from apps.wan.specs.gateway import link_counts, probe_interval_ms
 from apps.wan.specs.hosts import host_files
-from nfvportal.accounts.access import Role, role_required, within_sites
-from nfvportal.accounts.drafts import page_form
-from nfvportal.inventory.enrolment import join_line, portal_url
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
-from nfvportal.testbed.services import lab_links
+from nfvportal.portal.accounts.access import Role, role_required, within_sites
+from nfvportal.portal.accounts.drafts import page_form
+from nfvportal.portal.demo.services import lab_links
+from nfvportal.portal.inventory.enrolment import join_line, portal_url
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 # A longer table of branches is imported by a job.
 MAX_BRANCHES_AT_ONCE: Final = 20

@@ -6,9 +6,9 @@ from django.views.decorators.http import require_POST
 
 from apps.wan.models import GatewayRouting
 from apps.wan.specs.routing import RoutingSpecs
-from nfvportal.accounts.access import Role, role_required, within_sites
-from nfvportal.changes.pages import object_page
-from nfvportal.inventory.models import Device
+from nfvportal.portal.accounts.access import Role, role_required, within_sites
+from nfvportal.portal.config.changes.pages import object_page
+from nfvportal.portal.inventory.models import Device
 
 
 @role_required(Role.VIEWER, by_site=True)

@@ -20,9 +20,9 @@ from apps.wan.selectors.lan import LanStatus, Status
 from apps.wan.selectors.pair_lines import rate_text, size_text
 from apps.wan.specs.internet import effective_mode, uses_mode
 from apps.wan.views.wan_tab import gateway_panel, settings_panel, uplinks_panel
-from nfvportal.accounts.access import AnyUser, Role, has_role
-from nfvportal.inventory.models import Site
 from nfvportal.plugins import Cell, SitePanel, SiteTab
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role
+from nfvportal.portal.inventory.models import Site
 
 MAX_GATEWAYS: Final = 4
 MAX_ROWS: Final = 500

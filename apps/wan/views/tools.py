@@ -15,11 +15,11 @@ from apps.wan.models.history import ToolRun, ToolState
 from apps.wan.selectors.pair_lines import rate_text
 from apps.wan.selectors.tools import TOOLS, outcome_of, runs_of
 from apps.wan.services.tools import tool_start
-from nfvportal.accounts.access import Role, has_role, role_required, within_sites
-from nfvportal.changes.pages import change_page
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Device, Link
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, has_role, role_required, within_sites
+from nfvportal.portal.config.changes.pages import change_page
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Device, Link
 
 RUNS_SHOWN = 10
 BADGES = {ToolState.RUNNING: "running", ToolState.DONE: "up", ToolState.FAILED: "failed"}

@@ -6,10 +6,10 @@ from apps.wan.forms.uplinks import end_at
 from apps.wan.models import SitePair
 from apps.wan.selectors import link_data, wan_link_list
 from apps.wan.selectors.link_badges import BADGES
-from nfvportal.config.section import object_url
-from nfvportal.inputs.values import format_rate
-from nfvportal.inventory.models import Device, DeviceStatus
+from nfvportal.common.inputs.values import format_rate
 from nfvportal.plugins import Cell, SitePanel
+from nfvportal.portal.config.section import object_url
+from nfvportal.portal.inventory.models import Device, DeviceStatus
 
 
 def uplinks_panel(gateway: Device, *, can_edit: bool) -> SitePanel:

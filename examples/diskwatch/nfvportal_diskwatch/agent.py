@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 class Probe:

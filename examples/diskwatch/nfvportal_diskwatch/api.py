@@ -6,9 +6,9 @@ from typing import Any
 from rest_framework import serializers
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.inventory.models import Device
-from nfvportal.rest.strict import StrictModelSerializer
-from nfvportal.rest.views import EditViewSet
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.rest.strict import StrictModelSerializer
+from nfvportal.portal.web.rest.views import EditViewSet
 from nfvportal_diskwatch.models import Disk
 from nfvportal_diskwatch.services import disk_delete, disk_save
 

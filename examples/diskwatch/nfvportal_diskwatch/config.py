@@ -2,8 +2,8 @@
 
 from django.db.models import QuerySet
 
-from nfvportal.accounts.access import Role
-from nfvportal.config.section import Data, Section
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.config.section import Data, Section
 from nfvportal_diskwatch.api import DiskSerializer
 from nfvportal_diskwatch.models import Disk
 from nfvportal_diskwatch.services import disk_delete, disk_save

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import ActionResult, Caller, StateConflictError
 from nfvportal_diskwatch.models import Disk
 from nfvportal_diskwatch.services import disk_save
 

@@ -3,7 +3,7 @@
 from django.core.validators import MaxValueValidator, RegexValidator
 from django.db import models
 
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 
 class Disk(models.Model):

@@ -2,8 +2,8 @@
 
 from django.db.models import Count, F, Max, Q
 
-from nfvportal.accounts.access import AnyUser, Role, has_role
 from nfvportal.plugins import Metric, SearchHit, Tile
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role
 from nfvportal_diskwatch.models import Disk
 
 

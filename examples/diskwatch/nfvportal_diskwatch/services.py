@@ -6,11 +6,11 @@ from typing import Any
 from django.db import transaction
 from django.forms.models import model_to_dict
 
-from nfvportal.accounts.access import AnyUser
-from nfvportal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.desired_states import devices_mark
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal_diskwatch.models import Disk
 
 

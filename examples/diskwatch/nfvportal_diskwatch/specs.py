@@ -4,7 +4,7 @@ from typing import Any
 
 from django.conf import settings
 
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 from nfvportal_diskwatch.models import Disk
 
 

@@ -4,7 +4,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import path
 
-from nfvportal.accounts.access import Role, role_required
+from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal_diskwatch.models import Disk
 
 

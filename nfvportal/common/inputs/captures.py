@@ -4,8 +4,8 @@ import re
 import struct
 from typing import BinaryIO, Final, cast
 
-from nfvportal.inputs.compression import DamagedStreamError, open_expanded
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.compression import DamagedStreamError, open_expanded
 
 EXPANDED_MAX_BYTES: Final = 64 * 2**30
 

@@ -1,13 +1,13 @@
 """Names that become part of a device's configuration text, such as that of nftables, dnsmasq, BIRD or a script.
 
 These formats have no escapes in common, so a name is checked rather than quoted. Addresses reach them only in their
-canonical form and without a zone: see ``nfvportal.inputs.records``.
+canonical form and without a zone: see ``nfvportal.common.inputs.records``.
 """
 
 import re
 from typing import Final
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 INTERFACE_MAX_BYTES: Final = 15
 _NAME: Final = re.compile(r"[\w.@+-]+")

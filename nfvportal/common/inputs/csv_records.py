@@ -8,8 +8,8 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from nfvportal.inputs.text import place
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import place
 
 MAX_COLUMNS: Final = 1_024
 _LINE_BREAK: Final = re.compile(r"\r\n?|\n")

@@ -8,7 +8,7 @@ from typing import Any, Final, NoReturn
 
 import yaml
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 PLAIN: Final = ""  # an unquoted scalar, whose spelling decides its type
 QUOTED: Final = "str"

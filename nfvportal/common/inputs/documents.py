@@ -16,7 +16,8 @@ from typing import Any, Final, Literal
 
 import yaml
 
-from nfvportal.inputs.document_syntax import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.document_syntax import (
     JSON_LITERAL,
     PLAIN,
     QUOTED,
@@ -28,8 +29,7 @@ from nfvportal.inputs.document_syntax import (
     expansion_limit,
     field_name,
 )
-from nfvportal.inputs.text import decode
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.inputs.text import decode
 
 __all__ = [
     "DOCUMENT_MAX_BYTES",

@@ -7,8 +7,8 @@ from ipaddress import IPv4Interface, ip_address, ip_interface
 from itertools import product
 from typing import Any, Final
 
-from nfvportal.inputs.values import parse_mac, parse_port_ranges, split_list
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_mac, parse_port_ranges, split_list
 
 _NETMASK: Final = re.compile(r"\s*([0-9.]{7,15})(?:\s+(?:(?:net)?mask\s+)?|/)(255\.[0-9.]{5,11})\s*")
 _SERVICE: Final = re.compile(r"((?:\w+=)?(?:tcp|udp|dscp):)[0-9:-]+", re.IGNORECASE)

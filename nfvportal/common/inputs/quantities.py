@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Final
 
-from nfvportal.inputs.values import parse_decimal, parse_rate, quoted
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_decimal, parse_rate, quoted
 
 _QUANTITY: Final = re.compile(r"(.*[0-9.]) ?([^\W\d_]+|%)")
 _LENGTH_MAX: Final = 80

@@ -14,9 +14,9 @@ from functools import cache, partial
 from ipaddress import ip_address, ip_network
 from typing import Any, Final, NamedTuple, TypeVar, get_type_hints
 
-from nfvportal.inputs.config_text import name_of
-from nfvportal.lib.checks import choice_of, list_of, number_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, list_of, number_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import name_of
 
 T = TypeVar("T")
 Reader = Callable[[str, object], Any]

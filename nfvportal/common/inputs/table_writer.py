@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from nfvportal.inputs.spreadsheet_text import escape_conversion, escape_formula, unescape_cell
+from nfvportal.common.inputs.spreadsheet_text import escape_conversion, escape_formula, unescape_cell
 
 Rows = Iterable[Mapping[str, Any]]
 

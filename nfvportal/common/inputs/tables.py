@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from itertools import chain, islice, pairwise
 from typing import Final, NamedTuple
 
-from nfvportal.inputs.csv_records import Record, csv_records
-from nfvportal.inputs.spreadsheet_text import unescape_cell
-from nfvportal.inputs.text import MAX_TEXT_BYTES, check_size, decode, place
-from nfvportal.inputs.values import quoted
-from nfvportal.inputs.workbooks import Workbook, is_workbook
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.csv_records import Record, csv_records
+from nfvportal.common.inputs.spreadsheet_text import unescape_cell
+from nfvportal.common.inputs.text import MAX_TEXT_BYTES, check_size, decode, place
+from nfvportal.common.inputs.values import quoted
+from nfvportal.common.inputs.workbooks import Workbook, is_workbook
 
 MAX_TABLE_BYTES: Final = MAX_TEXT_BYTES
 MAX_ROWS: Final = 10_000

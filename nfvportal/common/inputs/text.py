@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 MAX_TEXT_BYTES: Final = 5_000_000
 

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 from datetime import date, time, timedelta
 from typing import Any, Final
 
-from nfvportal.inputs.csv_records import Record
-from nfvportal.inputs.text import place
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.csv_records import Record
+from nfvportal.common.inputs.text import place
 
 XLSX_MEDIA_TYPE: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 MAX_UNPACKED_BYTES: Final = 30_000_000

@@ -7,7 +7,7 @@ Source: Linux Documentation/bpf/standardization/instruction-set.rst.
 
 from typing import Final
 
-from nfvportal.linux.bpf import Instruction
+from nfvportal.datapath.linux.bpf import Instruction
 
 # To register from memory at (register, offset); to memory from a register; to memory a number.
 LOAD_8, LOAD_16, LOAD_32, LOAD_64 = 0x71, 0x69, 0x61, 0x79

@@ -14,10 +14,10 @@ from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from typing import Final, NamedTuple
 
-from nfvportal.linux import bpf, netlink
-from nfvportal.linux import bpf_code as op
-from nfvportal.linux.netlink import GONE, Netlink, iter_attributes, pack_attribute, pack_message
-from nfvportal.linux.numbers import FILTER_HANDLES, FILTER_PRIORITY
+from nfvportal.datapath.linux import bpf, netlink
+from nfvportal.datapath.linux import bpf_code as op
+from nfvportal.datapath.linux.netlink import GONE, Netlink, iter_attributes, pack_attribute, pack_message
+from nfvportal.datapath.linux.numbers import FILTER_HANDLES, FILTER_PRIORITY
 
 # linux/rtnetlink.h, linux/pkt_sched.h, linux/pkt_cls.h and linux/bpf.h.
 _DELQDISC, _NEWTFILTER, _DELTFILTER, _GETTFILTER = 37, 44, 45, 46

@@ -13,11 +13,11 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import Final, NamedTuple, TypeVar
 
-from nfvportal.linux import bpf
-from nfvportal.linux.commands import CommandTimeoutError, ProgramMissingError, run_command
-from nfvportal.linux.confinement import confinement_gaps
-from nfvportal.linux.mptcp import require_mptcp
-from nfvportal.linux.syscalls import CLONE_NEWNET, set_interface_up, unshare
+from nfvportal.datapath.linux import bpf
+from nfvportal.datapath.linux.commands import CommandTimeoutError, ProgramMissingError, run_command
+from nfvportal.datapath.linux.confinement import confinement_gaps
+from nfvportal.datapath.linux.mptcp import require_mptcp
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, set_interface_up, unshare
 
 T = TypeVar("T")
 # Loading modules is slow on a busy machine, and nothing waits for the result.

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.realtime import is_realtime
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.realtime import is_realtime
 
 COMMAND_TIMEOUT_S: Final = 10.0
 # Searched after PATH, which lacks the first two for ordinary users on Debian. The last is the virtual environment.

@@ -4,16 +4,16 @@ import socket
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from nfvportal.linux.netfilter import (
+from nfvportal.datapath.linux.netfilter import (
     CONNECTION_MARK,
     CONNECTION_MARK_MASK,
     DELETE_CONNECTION,
     NESTED,
     netfilter_socket,
 )
-from nfvportal.linux.netlink import NLM_DUMP, iter_attributes, pack_attribute, pack_message
-from nfvportal.linux.nft_state import responses
-from nfvportal.linux.sysctls import read_sysctl
+from nfvportal.datapath.linux.netlink import NLM_DUMP, iter_attributes, pack_attribute, pack_message
+from nfvportal.datapath.linux.nft_state import responses
+from nfvportal.datapath.linux.sysctls import read_sysctl
 
 GET_CONNECTION: Final = 0x101
 ORIGINAL, REPLY, STATUS, PROTOCOL_INFO, TIMEOUT = 1, 2, 3, 4, 7

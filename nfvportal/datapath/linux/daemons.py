@@ -11,16 +11,16 @@ import time
 from pathlib import Path
 from typing import Final
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import (
     COMMAND_TIMEOUT_S,
     at_normal_priority,
     find_program,
     require_program,
     run_program,
 )
-from nfvportal.linux.realtime import SUPPORT_PRIORITY, is_realtime
-from nfvportal.linux.repairs import record_check
+from nfvportal.datapath.linux.realtime import SUPPORT_PRIORITY, is_realtime
+from nfvportal.datapath.linux.repairs import record_check
 
 logger = logging.getLogger(__name__)
 # There while systemd runs.

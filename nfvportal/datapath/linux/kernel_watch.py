@@ -7,9 +7,15 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from nfvportal.linux.netfilter import DELETE_ELEMENT, NETLINK_NETFILTER, NEW_ELEMENT
-from nfvportal.linux.netlink import RECEIVE_BYTES, RTM_DELROUTE, RTM_NEWNEXTHOP, RTM_NEWROUTE, iter_messages
-from nfvportal.linux.numbers import SITE_PROTOCOL
+from nfvportal.datapath.linux.netfilter import DELETE_ELEMENT, NETLINK_NETFILTER, NEW_ELEMENT
+from nfvportal.datapath.linux.netlink import (
+    RECEIVE_BYTES,
+    RTM_DELROUTE,
+    RTM_NEWNEXTHOP,
+    RTM_NEWROUTE,
+    iter_messages,
+)
+from nfvportal.datapath.linux.numbers import SITE_PROTOCOL
 
 GROUPS: Final = {
     # Links and queues; IPv4 addresses, routes, rules and sysctls; the same of IPv6; nexthops.

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from nfvportal.linux.syscalls import libc_call
+from nfvportal.datapath.linux.syscalls import libc_call
 
 # In smaps: the addresses and the file of a read-only mapping, and how much of it the dynamic linker has changed.
 _READ_ONLY: Final = re.compile(rb"^(\w+)-(\w+) r-.p .* (/.*)\n(?:.*\n)*?Anonymous: +(\d+)", re.MULTILINE)

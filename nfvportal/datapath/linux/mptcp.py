@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv6Address, ip_address
 
-from nfvportal.linux.netlink import (
+from nfvportal.datapath.linux.netlink import (
     NetlinkError,
     family_of,
     iter_attributes,
@@ -19,7 +19,7 @@ from nfvportal.linux.netlink import (
     pack_attribute,
     pack_message,
 )
-from nfvportal.linux.sysctls import ensure_sysctl
+from nfvportal.datapath.linux.sysctls import ensure_sysctl
 
 NETLINK_GENERIC = 16
 NETLINK_SOCK_DIAG = 4

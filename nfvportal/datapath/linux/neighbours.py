@@ -7,8 +7,8 @@ import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from nfvportal.linux.netlink import Netlink, iter_attributes
-from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
+from nfvportal.datapath.linux.netlink import Netlink, iter_attributes
+from nfvportal.datapath.linux.sysctls import ensure_sysctl, read_sysctl
 
 # By default the kernel evicts entries early above the first number, and refuses new ones above the second.
 DEFAULT_LIMITS: Final = {"gc_thresh2": 512, "gc_thresh3": 1024}

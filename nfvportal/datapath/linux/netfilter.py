@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from nfvportal.linux.netlink import (
+from nfvportal.datapath.linux.netlink import (
     NLM_ACK,
     NLM_CREATE,
     NLMSG_ERROR,

@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
-from nfvportal.linux.netfilter import (
+from nfvportal.datapath.linux.netfilter import (
     ELEMENT_KEY,
     ELEMENTS,
     LIST_ITEM,
@@ -18,8 +18,8 @@ from nfvportal.linux.netfilter import (
     netfilter_socket,
     pack_batch,
 )
-from nfvportal.linux.netlink import NLM_CREATE, iter_attributes, pack_attribute, pack_message
-from nfvportal.linux.nft_state import (
+from nfvportal.datapath.linux.netlink import NLM_CREATE, iter_attributes, pack_attribute, pack_message
+from nfvportal.datapath.linux.nft_state import (
     CHAIN_HOOK,
     CHAIN_NAME,
     CHAIN_POLICY,

@@ -12,7 +12,7 @@ from functools import reduce
 from ipaddress import ip_address, ip_network
 from typing import Any, Final, Protocol
 
-from nfvportal.linux.trace_records import Packet
+from nfvportal.datapath.linux.trace_records import Packet
 
 CT_INVALID, CT_ESTABLISHED, CT_NEW, CT_UNTRACKED = 1, 2, 8, 64
 CT_SEEN_REPLY, CT_CONFIRMED, CT_SNAT, CT_DNAT = 2, 8, 16, 32

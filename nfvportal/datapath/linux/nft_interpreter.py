@@ -9,7 +9,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address, IPv6Address
 from typing import Any, Final
 
-from nfvportal.linux.nft_expressions import (
+from nfvportal.datapath.linux.nft_expressions import (
     CT_DNAT,
     CT_ESTABLISHED,
     CT_INVALID,
@@ -22,8 +22,8 @@ from nfvportal.linux.nft_expressions import (
     PacketState,
     UnknownError,
 )
-from nfvportal.linux.nftables import DIVERSION_CHAINS, GUARD_CHAINS, GUARD_TABLES
-from nfvportal.linux.trace_records import TraceEvent
+from nfvportal.datapath.linux.nftables import DIVERSION_CHAINS, GUARD_CHAINS, GUARD_TABLES
+from nfvportal.datapath.linux.trace_records import TraceEvent
 
 OWN_TABLES: Final = "nfvportal_"
 CONNTRACK_PRIORITY: Final = -200

@@ -7,8 +7,8 @@ garbled, but the output can also end there. Listings of chains and sets print no
 import json
 from typing import Any
 
-from nfvportal.linux.commands import CommandError, CommandTimeoutError
-from nfvportal.linux.nftables import nft
+from nfvportal.datapath.linux.commands import CommandError, CommandTimeoutError
+from nfvportal.datapath.linux.nftables import nft
 
 Entry = dict[str, Any]
 

@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from nfvportal.linux.netfilter import ELEMENTS, SET_NAME, TABLE_NAME, netfilter_socket
-from nfvportal.linux.netlink import (
+from nfvportal.datapath.linux.netfilter import ELEMENTS, SET_NAME, TABLE_NAME, netfilter_socket
+from nfvportal.datapath.linux.netlink import (
     NLM_DUMP,
     NLMSG_DONE,
     NLMSG_ERROR,

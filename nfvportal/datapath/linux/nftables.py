@@ -4,10 +4,10 @@ import threading
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from nfvportal.linux.commands import run_program
-from nfvportal.linux.nft_state import fingerprints, generation, table_dormancy
-from nfvportal.linux.numbers import Hook
-from nfvportal.linux.repairs import record_repair
+from nfvportal.datapath.linux.commands import run_program
+from nfvportal.datapath.linux.nft_state import fingerprints, generation, table_dormancy
+from nfvportal.datapath.linux.numbers import Hook
+from nfvportal.datapath.linux.repairs import record_repair
 
 # Version of IP -> what nft calls it.
 FAMILIES: Final = {4: "ip", 6: "ip6"}

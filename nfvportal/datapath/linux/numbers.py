@@ -6,7 +6,7 @@ which the kernel evaluates them. Together they give the packet path of ``docs/ar
 
 from typing import Final, NamedTuple
 
-from nfvportal.linux.allocation import Allocation, Space
+from nfvportal.datapath.linux.allocation import Allocation, Space
 
 BUILT_IN: Final = Allocation()
 _block = BUILT_IN.reserve

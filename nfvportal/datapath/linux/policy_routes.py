@@ -5,8 +5,8 @@ from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
 from typing import Final
 
-from nfvportal.linux import netlink
-from nfvportal.linux.netlink import (
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.netlink import (
     EXISTS,
     GONE,
     PROTOCOL_BOOT,
@@ -20,7 +20,7 @@ from nfvportal.linux.netlink import (
     Route,
     Rule,
 )
-from nfvportal.linux.repairs import record_repair
+from nfvportal.datapath.linux.repairs import record_repair
 
 # Of a black hole behind the other routes to its prefix.
 BLACK_HOLE_METRIC: Final = 1 << 31

@@ -8,10 +8,10 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from typing import Final
 
-from nfvportal.linux.commands import run_program
-from nfvportal.linux.netlink import ALL_BITS, Netlink, QueueCounters, QueueNode
-from nfvportal.linux.numbers import QDISC_HANDLE
-from nfvportal.linux.repairs import record_repair
+from nfvportal.datapath.linux.commands import run_program
+from nfvportal.datapath.linux.netlink import ALL_BITS, Netlink, QueueCounters, QueueNode
+from nfvportal.datapath.linux.numbers import QDISC_HANDLE
+from nfvportal.datapath.linux.repairs import record_repair
 
 HANDLE: Final = f"{QDISC_HANDLE:x}:"
 MAJOR: Final = QDISC_HANDLE << 16

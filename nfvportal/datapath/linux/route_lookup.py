@@ -7,9 +7,15 @@ from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 from typing import Final
 
-from nfvportal.linux import netlink
-from nfvportal.linux.netlink import Netlink, iter_attributes, iter_messages, pack_attribute, pack_message
-from nfvportal.linux.trace_records import Packet
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.netlink import (
+    Netlink,
+    iter_attributes,
+    iter_messages,
+    pack_attribute,
+    pack_message,
+)
+from nfvportal.datapath.linux.trace_records import Packet
 
 RTA_SRC, RTA_IIF, RTA_MARK, RTA_VIA, RTA_IP_PROTO, RTA_SPORT, RTA_DPORT = 2, 3, 16, 18, 27, 28, 29
 RTM_F_LOOKUP_TABLE, RTM_F_FIB_MATCH = 0x1000, 0x2000

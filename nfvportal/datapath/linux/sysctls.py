@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from nfvportal.linux.repairs import record_check
+from nfvportal.datapath.linux.repairs import record_check
 
 logger = logging.getLogger(__name__)
 # Settings by interface; not there on a device without IPv6.

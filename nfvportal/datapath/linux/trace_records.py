@@ -3,9 +3,9 @@
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from nfvportal.inputs.records import address, choice, items, or_empty, record, whole
-from nfvportal.lib.checks import flag_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import flag_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import address, choice, items, or_empty, record, whole
 
 PROTOCOLS: Final = ("tcp", "udp", "icmp")
 EVENT_KINDS: Final = (

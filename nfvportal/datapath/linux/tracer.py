@@ -14,11 +14,11 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.listeners import listeners
-from nfvportal.linux.neighbours import neighbour_macs
-from nfvportal.linux.netlink import ROUTE_LOCAL, ROUTE_UNICAST, ROUTE_UNREACHABLE, family_of
-from nfvportal.linux.nft_expressions import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.listeners import listeners
+from nfvportal.datapath.linux.neighbours import neighbour_macs
+from nfvportal.datapath.linux.netlink import ROUTE_LOCAL, ROUTE_UNICAST, ROUTE_UNREACHABLE, family_of
+from nfvportal.datapath.linux.nft_expressions import (
     CT_CONFIRMED,
     CT_DNAT,
     CT_SEEN_REPLY,
@@ -26,12 +26,12 @@ from nfvportal.linux.nft_expressions import (
     PacketState,
     UnknownError,
 )
-from nfvportal.linux.nft_interpreter import Interpreter, Ruleset
-from nfvportal.linux.nft_listing import nft_entries
-from nfvportal.linux.nft_state import table_dormancy
-from nfvportal.linux.route_lookup import NOT_FORWARDED, Found, RouteLookup
-from nfvportal.linux.trace_records import MAX_EVENTS, Packet, Trace, TraceEvent
-from nfvportal.linux.uplinks import find_uplink
+from nfvportal.datapath.linux.nft_interpreter import Interpreter, Ruleset
+from nfvportal.datapath.linux.nft_listing import nft_entries
+from nfvportal.datapath.linux.nft_state import table_dormancy
+from nfvportal.datapath.linux.route_lookup import NOT_FORWARDED, Found, RouteLookup
+from nfvportal.datapath.linux.trace_records import MAX_EVENTS, Packet, Trace, TraceEvent
+from nfvportal.datapath.linux.uplinks import find_uplink
 
 # Of the paths that rules which cannot be evaluated open up. With more, the answer is "depends".
 MAX_PATHS: Final = 64

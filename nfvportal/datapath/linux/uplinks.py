@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface
 from typing import Final, Literal, NamedTuple
 
-from nfvportal.linux import netlink
-from nfvportal.linux.commands import run_program
-from nfvportal.linux.dhcp_leases import leased_routers
-from nfvportal.linux.netlink import Netlink, family_of, iter_attributes, pack_attribute
-from nfvportal.linux.numbers import OWN_PROTOCOLS, PORTAL_PROTOCOL
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.commands import run_program
+from nfvportal.datapath.linux.dhcp_leases import leased_routers
+from nfvportal.datapath.linux.netlink import Netlink, family_of, iter_attributes, pack_attribute
+from nfvportal.datapath.linux.numbers import OWN_PROTOCOLS, PORTAL_PROTOCOL
 
 INTERNET: Final = {4: "0.0.0.0", 6: "::"}
 TUNNEL_KINDS: Final = (b"wireguard", b"tun", b"vxlan")

@@ -8,11 +8,11 @@ sort. Frames may lie anywhere, with ``FREE_BEFORE`` bytes before them that we ma
 from collections.abc import Mapping
 from typing import Final
 
-from nfvportal.plane.bundles import HEAD_BYTES, MARK
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load16, load64, store64, store_net16, store_net32
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcpy, sendmmsg
+from nfvportal.datapath.plane.bundles import HEAD_BYTES, MARK
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import load16, load64, store64, store_net16, store_net32
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcpy, sendmmsg
 
 FRAMES_MAX: Final = 512
 FREE_BEFORE: Final = HEAD_BYTES + 2

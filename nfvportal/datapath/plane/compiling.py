@@ -1,9 +1,9 @@
-"""Deprecated; use ``nfvportal.plane.jit.kernels`` and ``nfvportal.plane.jit.builds.is_ready``."""
+"""Deprecated; use ``nfvportal.datapath.plane.jit.kernels`` and ``nfvportal.datapath.plane.jit.builds.is_ready``."""
 
 from types import ModuleType
 
-from nfvportal.plane.jit.builds import is_ready
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.builds import is_ready
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 __all__ = ["compiled", "inlined", "is_all_kept"]
 

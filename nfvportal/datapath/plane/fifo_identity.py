@@ -27,10 +27,10 @@ import ctypes
 import struct
 from typing import Final
 
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load8, load64, store64
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcmp
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import load8, load64, store64
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcmp
 
 # Numbers of the oldest packet inside and of the next to enter, counters, how many were given up.
 FIRST, NEXT, ENTERED, MATCHED, INFERRED_DROPS, TIMED_OUT, OVERTAKEN, UNMATCHED, _GIVEN_UP = range(0, 72, 8)

@@ -12,11 +12,11 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import Final, Generic, TypeVar
 
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import put64
-from nfvportal.plane.memory import load8, load64
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcpy
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import put64
+from nfvportal.datapath.plane.memory import load8, load64
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcpy
 
 Entry = TypeVar("Entry")
 # ``FREE``: the list of removed entries; ``FREED``: its length.

@@ -16,10 +16,10 @@ import struct
 from collections.abc import Sequence
 from typing import Final
 
-from nfvportal.plane.bundles import HEAD_BYTES, JUMBO_BYTES, MARK
-from nfvportal.plane.bursts import FRAMES_MAX
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import (
+from nfvportal.datapath.plane.bundles import HEAD_BYTES, JUMBO_BYTES, MARK
+from nfvportal.datapath.plane.bursts import FRAMES_MAX
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import (
     fetch,
     load8,
     load16,
@@ -34,9 +34,9 @@ from nfvportal.plane.memory import (
     store_net16,
     store_shared,
 )
-from nfvportal.plane.offloads import HEADER, NEEDS_CHECKSUM, UDP_SUM_AT, Offload, finish
-from nfvportal.plane.packet_ring import ETH_P_ALL, SOL_PACKET
-from nfvportal.plane.packet_socket import (
+from nfvportal.datapath.plane.offloads import HEADER, NEEDS_CHECKSUM, UDP_SUM_AT, Offload, finish
+from nfvportal.datapath.plane.packet_ring import ETH_P_ALL, SOL_PACKET
+from nfvportal.datapath.plane.packet_socket import (
     FRAME_MAX,
     TAG_TYPE,
     TAG_TYPE_VALID,
@@ -46,7 +46,7 @@ from nfvportal.plane.packet_socket import (
     enlarge_buffers,
     mtu_of,
 )
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 _RX_RING, _COPY_LONG, _VERSION, _RESERVE, _OFFLOADS, _TPACKET_V2 = 5, 7, 10, 12, 15, 1
 # The longest packet that loops carry, and the longest frame that they are given: such a packet behind a header of ours.

@@ -11,10 +11,10 @@ What was found lies in ``seen``: the flow's key, that of the other direction, th
 
 from typing import Final
 
-from nfvportal.plane.flow_table import KEY_BYTES
-from nfvportal.plane.jit.kernels import inlined
-from nfvportal.plane.journal import note
-from nfvportal.plane.memory import (
+from nfvportal.datapath.plane.flow_table import KEY_BYTES
+from nfvportal.datapath.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.journal import note
+from nfvportal.datapath.plane.memory import (
     load8,
     load16,
     load32,

@@ -7,9 +7,9 @@ process repeat it. Only the order of writes matters: a killed process has done a
 
 from typing import Final
 
-from nfvportal.plane.jit.kernels import inlined
-from nfvportal.plane.memory import in_order, load64, store64
-from nfvportal.plane.shared_memory import MemoryGroup, SharedMemory
+from nfvportal.datapath.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.memory import in_order, load64, store64
+from nfvportal.datapath.plane.shared_memory import MemoryGroup, SharedMemory
 
 CHANGES_MAX: Final = 4095
 JOURNAL_BYTES: Final = 16 * (CHANGES_MAX + 1)

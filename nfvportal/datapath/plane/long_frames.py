@@ -6,7 +6,7 @@ found in it. Other offloaded frames, such as UDP and tunnels, are left to the re
 
 from typing import Final
 
-from nfvportal.plane.frame_ring import (
+from nfvportal.datapath.plane.frame_ring import (
     DESCRIPTOR,
     IS_COPIED,
     LENGTH_AT,
@@ -16,9 +16,9 @@ from nfvportal.plane.frame_ring import (
     slot_of,
     sum_of,
 )
-from nfvportal.plane.headers import IP_BYTES, L3, L4, PROTO, TCP, VERSION, header_bytes, read_plain
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import (
+from nfvportal.datapath.plane.headers import IP_BYTES, L3, L4, PROTO, TCP, VERSION, header_bytes, read_plain
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import (
     load8,
     load16,
     load32,
@@ -30,9 +30,17 @@ from nfvportal.plane.memory import (
     store_net16,
     store_net32,
 )
-from nfvportal.plane.offloads import FIRST_FLAGS, HEADER, KIND, LAST_FLAGS, NEEDS_CHECKSUM, TCP_4, TCP_6
-from nfvportal.plane.packet_socket import TAG_VALID
-from nfvportal.plane.system_calls import memcpy, recv, send
+from nfvportal.datapath.plane.offloads import (
+    FIRST_FLAGS,
+    HEADER,
+    KIND,
+    LAST_FLAGS,
+    NEEDS_CHECKSUM,
+    TCP_4,
+    TCP_6,
+)
+from nfvportal.datapath.plane.packet_socket import TAG_VALID
+from nfvportal.datapath.plane.system_calls import memcpy, recv, send
 
 # Ethernet with two tags, IPv6, and TCP with options.
 HEADERS_MAX: Final = 128

@@ -7,7 +7,7 @@ memory; narrower ones are never negative. Nobody checks addresses.
 from collections.abc import Callable
 from typing import Any, cast
 
-from nfvportal.plane.jit.kernels import inlined, intrinsic
+from nfvportal.datapath.plane.jit.kernels import inlined, intrinsic
 
 _LINE_BYTES = 64
 

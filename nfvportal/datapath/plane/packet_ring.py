@@ -12,7 +12,7 @@ import struct
 from dataclasses import dataclass
 from typing import Final
 
-from nfvportal.plane.packet_filter import attach
+from nfvportal.datapath.plane.packet_filter import attach
 
 BLOCK_BYTES: Final = 1 << 16
 ETH_P_ALL: Final = 0x0003

@@ -8,8 +8,8 @@ from collections.abc import Container, Iterator
 from pathlib import Path
 from typing import Final
 
-from nfvportal.plane.packet_filter import attach
-from nfvportal.plane.packet_ring import ETH_P_ALL, PACKET_STATISTICS, SOL_PACKET
+from nfvportal.datapath.plane.packet_filter import attach
+from nfvportal.datapath.plane.packet_ring import ETH_P_ALL, PACKET_STATISTICS, SOL_PACKET
 
 FRAME_MAX: Final = 2048
 BURST: Final = 64

@@ -13,12 +13,12 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
-from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_find, number_table, padded
-from nfvportal.plane.headers import PROTO, TCP, UDP, VERSION
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import put64
-from nfvportal.plane.memory import load32, load64, net16
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_find, number_table, padded
+from nfvportal.datapath.plane.headers import PROTO, TCP, UDP, VERSION
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import put64
+from nfvportal.datapath.plane.memory import load32, load64, net16
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 FEW_RULES: Final = 32
 _REMEMBERED_MAX: Final = 65_536

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, Self
 from weakref import WeakSet
 
-from nfvportal.plane.records import WORD_BYTES
+from nfvportal.datapath.plane.records import WORD_BYTES
 
 _NO_ACCESS, _MAP_FIXED = 0, 0x10
 _libc: Final = ctypes.CDLL(None, use_errno=True)

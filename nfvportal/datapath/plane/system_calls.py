@@ -9,7 +9,7 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
-from nfvportal.plane.jit.kernels import external
+from nfvportal.datapath.plane.jit.kernels import external
 
 _libc = ctypes.CDLL(None)
 _int, _long = ctypes.c_int, ctypes.c_long

@@ -23,10 +23,10 @@ import time
 from pathlib import Path
 from typing import Final
 
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load32, load64, store64
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import clock_gettime, epoll_wait, recv, sched_yield, usleep
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import load32, load64, store64
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import clock_gettime, epoll_wait, recv, sched_yield, usleep
 
 _UNTIL_NS, _ROUNDS, _TIME_US, _CLOCK = range(8, 40, 8)
 _BEGAN_NS, _WAITED_NS, _SLEEPS, _BACK_OFF, _IS_POLLING, _READY = range(48, 96, 8)

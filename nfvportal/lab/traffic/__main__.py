@@ -8,10 +8,10 @@ import sys
 import time
 from typing import Any
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.traffic.flows import KINDS, PROTOCOLS, Flow, parse_flows
 from nfvportal.lab.traffic.receivers import make_receiver
 from nfvportal.lab.traffic.role import SENDERS
-from nfvportal.lib.errors import InvalidInputError
 
 MAX_SECONDS = 86_400
 FIELDS = ("kind", "protocol", "address", "port", "local_address", "rate_bps", "message_bytes", "interval_ms")

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Address
 from typing import Any, Literal
 
-from nfvportal.lib.checks import choice_of, list_of, number_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, list_of, number_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 
 IPPROTO_MPTCP = 262
 # Named, so that figures compare between machines whose default is another one.

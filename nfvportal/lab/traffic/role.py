@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from nfvportal.agent.role import RoleContext, end_task
+from nfvportal.common.checks import flag_of
+from nfvportal.datapath.linux.commands import run_command
 from nfvportal.lab.traffic.flows import Flow, parse_endpoints, parse_flows
 from nfvportal.lab.traffic.receivers import Receiver, make_receiver
 from nfvportal.lab.traffic.senders import BulkSender, RequestSender, VoiceSender
 from nfvportal.lab.traffic.worker import FlowWorker
-from nfvportal.lib.checks import flag_of
-from nfvportal.linux.commands import run_command
 
 REPORT_EVERY_S = 0.25
 # With ``"is_trickle": true`` in the spec.

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from nfvportal.linux.commands import run_command
+from nfvportal.datapath.linux.commands import run_command
 
 GREETING: Final = b"hello\n"
 TIMEOUT_S: Final = 30.0

@@ -14,11 +14,11 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.urls import reverse
 
-from nfvportal.accounts.access import RANK, Role
-from nfvportal.accounts.claims import Claims
-from nfvportal.accounts.sealing import seal, unseal
-from nfvportal.accounts.services import role_set
-from nfvportal.audit.services import audit_record
+from nfvportal.portal.accounts.access import RANK, Role
+from nfvportal.portal.accounts.claims import Claims
+from nfvportal.portal.accounts.sealing import seal, unseal
+from nfvportal.portal.accounts.services import role_set
+from nfvportal.portal.audit.services import audit_record
 
 logger = logging.getLogger(__name__)
 ERROR: Final = 40  # of Django's messages

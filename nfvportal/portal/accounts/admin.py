@@ -13,12 +13,12 @@ from django.db.models import Model, QuerySet
 from django.forms import model_to_dict
 from django.http import HttpRequest, HttpResponse
 
-from nfvportal.accounts.access import RANK, Role, role_of
-from nfvportal.accounts.guarded_admin import GuardedAdmin
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.accounts.services import access_end, access_tell
-from nfvportal.audit.journal import journal
-from nfvportal.audit.services import audit_record
+from nfvportal.portal.accounts.access import RANK, Role, role_of
+from nfvportal.portal.accounts.guarded_admin import GuardedAdmin
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.accounts.services import access_end, access_tell
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.audit.services import audit_record
 
 # Providers are set in settings, and addresses identify nobody here.
 admin.site.unregister((User, Group, EmailAddress, SocialApp, SocialToken, SocialAccount, Authenticator))

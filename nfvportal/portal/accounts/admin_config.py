@@ -6,7 +6,7 @@ import django_stubs_ext
 from django.contrib.admin.apps import SimpleAdminConfig
 from django.utils.module_loading import module_has_submodule
 
-from nfvportal.conf.django_apps import active_configs
+from nfvportal.portal.base.django_apps import active_configs
 
 # Lets admin classes name their model, as in ModelAdmin[Device]; Django's own are generic in their stubs only. This is
 # the first app that Django loads; what loads the settings alone does without.
@@ -16,7 +16,7 @@ django_stubs_ext.monkeypatch()
 class PortalAdminConfig(SimpleAdminConfig):
     """Names the site; it cannot stand in ``apps.py``, which has one app."""
 
-    default_site = "nfvportal.accounts.admin_site.PortalAdminSite"
+    default_site = "nfvportal.portal.accounts.admin_site.PortalAdminSite"
 
     def ready(self) -> None:
         """Load the admin pages of every app that is enabled."""

@@ -9,8 +9,8 @@ from django.contrib.admin import AdminSite
 from django.db import IntegrityError
 from django.http import HttpRequest, HttpResponseRedirect
 
-from nfvportal.accounts.access import sites_of
-from nfvportal.conf.django_apps import disabled_app_conflict
+from nfvportal.portal.accounts.access import sites_of
+from nfvportal.portal.base.django_apps import disabled_app_conflict
 
 
 class PortalAdminSite(AdminSite):

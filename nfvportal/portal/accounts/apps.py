@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class AccountsConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.accounts"
+    name = "nfvportal.portal.accounts"
     label = "accounts"

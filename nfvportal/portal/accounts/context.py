@@ -6,9 +6,9 @@ from django.conf import settings
 from django.http import HttpRequest
 
 from nfvportal import __version__
-from nfvportal.accounts.access import Role, has_role, role_of, sites_of
-from nfvportal.pages.time_range import PRESETS
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import Role, has_role, role_of, sites_of
+from nfvportal.portal.web.pages.time_range import PRESETS
 
 
 def portal(request: HttpRequest) -> dict[str, Any]:

@@ -13,9 +13,9 @@ from django.contrib import messages
 from django.core import signing
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 
-from nfvportal.accounts.sealing import seal, unseal
-from nfvportal.pages.form_layout import PageForm
-from nfvportal.pages.merging import merge_input
+from nfvportal.portal.accounts.sealing import seal, unseal
+from nfvportal.portal.web.pages.form_layout import PageForm
+from nfvportal.portal.web.pages.merging import merge_input
 
 SEEN: Final = "_seen"
 MAX_DRAFT_BYTES: Final = 1_000_000

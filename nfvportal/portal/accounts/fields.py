@@ -6,7 +6,7 @@ from typing import Any
 from django.core.serializers.json import DjangoJSONEncoder
 from django.db import models
 
-from nfvportal.accounts.sealing import seal, unseal
+from nfvportal.portal.accounts.sealing import seal, unseal
 
 
 class SealedJSONField(models.TextField):  # type: ignore[type-arg]  # its value is any JSON, not text

@@ -10,7 +10,7 @@ from django.contrib.auth.forms import AuthenticationForm
 from django.core.exceptions import ValidationError
 from django.http import HttpRequest, HttpResponse
 
-from nfvportal.accounts import services
+from nfvportal.portal.accounts import services
 
 BROWSER_COOKIE = "nfvportal_browser"
 

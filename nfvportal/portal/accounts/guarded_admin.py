@@ -9,7 +9,7 @@ from django.forms.models import model_to_dict
 from django.http import HttpRequest
 from django.utils.crypto import salted_hmac
 
-from nfvportal.audit.journal import current_recorder, journal
+from nfvportal.portal.audit.journal import current_recorder, journal
 
 VERSION: Final = "_version"
 CONFLICT: Final = (

@@ -2,7 +2,7 @@
 
 from django.contrib.auth.models import User
 
-from nfvportal.accounts.services import access_end
+from nfvportal.portal.accounts.services import access_end
 
 
 class NewPasswordEndsAccess:

@@ -7,7 +7,7 @@ from django.contrib import admin
 from django.db.models import Model
 from django.http import HttpRequest, HttpResponseRedirect
 
-from nfvportal.accounts.guarded_admin import GuardedAdmin
+from nfvportal.portal.accounts.guarded_admin import GuardedAdmin
 
 
 class ReadOnlyAdmin(admin.ModelAdmin[Any]):

@@ -6,7 +6,7 @@ from django.contrib.auth.models import User
 from django.db.models import QuerySet
 from django.utils import timezone
 
-from nfvportal.accounts.models import ApiToken
+from nfvportal.portal.accounts.models import ApiToken
 
 TokenState = Literal["active", "expired", "revoked"]
 TOKEN_STATES: tuple[TokenState, ...] = get_args(TokenState)

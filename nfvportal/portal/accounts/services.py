@@ -13,10 +13,10 @@ from django.db import transaction
 from django.db.models import Count, Q
 from django.utils import timezone
 
-from nfvportal.accounts.access import RANK, Role
-from nfvportal.accounts.models import ApiToken, LoginAttempt
-from nfvportal.audit.services import audit_record
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import RANK, Role
+from nfvportal.portal.accounts.models import ApiToken, LoginAttempt
+from nfvportal.portal.audit.services import audit_record
 
 logger = logging.getLogger(__name__)
 TOKEN_PREFIX = "nfv_api_"  # noqa: S105  names the kind of a token, is none

@@ -5,7 +5,7 @@ from allauth.socialaccount.providers.openid_connect import views as openid_conne
 from django.urls import include, path
 from django.views.generic import RedirectView
 
-from nfvportal.accounts import views
+from nfvportal.portal.accounts import views
 
 urlpatterns = [
     path("login/", views.login, name="login"),

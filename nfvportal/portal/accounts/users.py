@@ -7,11 +7,11 @@ from django.contrib.auth.models import Group, User
 from django.db import transaction
 from django.db.models import QuerySet
 
-from nfvportal.accounts.access import RANK, AnyUser, Role, role_of
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.accounts.services import access_end, access_tell
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
+from nfvportal.portal.accounts.access import RANK, AnyUser, Role, role_of
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.accounts.services import access_end, access_tell
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
 
 EDITABLE: Final = ("first_name", "last_name", "email", "is_active", "is_staff", "is_superuser")
 

@@ -13,12 +13,12 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.urls import reverse_lazy
 from django.views.decorators.http import require_POST
 
-from nfvportal.accounts import services
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.accounts.forms import LoginForm, TokenForm, browser_remember
-from nfvportal.accounts.selectors import token_data, token_list
-from nfvportal.audit.services import audit_record
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts import services
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.accounts.forms import LoginForm, TokenForm, browser_remember
+from nfvportal.portal.accounts.selectors import token_data, token_list
+from nfvportal.portal.audit.services import audit_record
 
 
 class BrakedLoginView(LoginView):

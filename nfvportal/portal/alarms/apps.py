@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class AlarmsConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.alarms"
+    name = "nfvportal.portal.alarms"
     label = "alarms"

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
-from nfvportal.inputs.values import quoted, split_list
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import quoted, split_list
 from nfvportal.plugins import AlarmKind
 from nfvportal.plugins.discovery import DEFAULT_APPS
 from nfvportal.plugins.registry import registry

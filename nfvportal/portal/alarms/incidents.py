@@ -17,10 +17,10 @@ from django.db import connection, transaction
 from django.db.models import Q
 from django.utils import timezone
 
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm, Incident
-from nfvportal.alarms.selectors import alarm_data
-from nfvportal.live.publish import publish
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.alarms.selectors import alarm_data
+from nfvportal.portal.web.live.publish import publish
 
 TOGETHER: Final = timedelta(seconds=10)
 JOINS_WITHIN: Final = timedelta(minutes=10)

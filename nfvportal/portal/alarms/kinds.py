@@ -4,9 +4,9 @@ from typing import get_args
 
 from django.conf import settings
 
-from nfvportal.alarms.delays import with_delays
 from nfvportal.plugins.manifest import AlarmSeverity
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.alarms.delays import with_delays
 
 SEVERITIES: tuple[AlarmSeverity, ...] = get_args(AlarmSeverity)
 KINDS = with_delays(registry().alarms, settings.ALARM_DELAYS)

@@ -7,11 +7,11 @@ from typing import Any, Literal, TypedDict
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db.models import Case, Q, QuerySet, Value, When
 
-from nfvportal.accounts.access import within_sites
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm
-from nfvportal.lib.time_axis import Span
+from nfvportal.common.time_axis import Span
 from nfvportal.plugins.manifest import AlarmSeverity
+from nfvportal.portal.accounts.access import within_sites
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm
 
 OPEN_SHOWN = 200
 CLOSED_SHOWN = 50

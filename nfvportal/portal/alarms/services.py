@@ -13,16 +13,16 @@ from django.db import transaction
 from django.db.models import Q
 from django.utils import timezone
 
-from nfvportal.alarms.engine import WINDOW_S, Course, Memory, judge, remember
-from nfvportal.alarms.incidents import QUIET, alarms_announce
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import about_filter
-from nfvportal.audit.services import audit_record
-from nfvportal.bulk_sql import rows_update
-from nfvportal.events.models import Event
-from nfvportal.events.services import events_publish
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.alarms.engine import WINDOW_S, Course, Memory, judge, remember
+from nfvportal.portal.alarms.incidents import QUIET, alarms_announce
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import about_filter
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.base.bulk_sql import rows_update
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import events_publish
 
 KEEP: Final = timedelta(days=90)
 KEEP_COUNT: Final = 10_000

@@ -3,12 +3,12 @@
 from celery import shared_task
 from django.db.models import Exists, Expression, OuterRef, Q
 
-from nfvportal.alarms.incidents import QUIET, incidents_sweep
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm, Incident
-from nfvportal.alarms.services import alarms_retain, alarms_sweep
-from nfvportal.bulk_sql import try_lock
-from nfvportal.workers.work import Work
+from nfvportal.portal.alarms.incidents import QUIET, incidents_sweep
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.alarms.services import alarms_retain, alarms_sweep
+from nfvportal.portal.base.bulk_sql import try_lock
+from nfvportal.portal.base.work import Work
 
 SWEEP_LOCK = 0x6E667661  # "nfva": slow sweeps must not pile up
 

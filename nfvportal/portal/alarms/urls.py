@@ -2,6 +2,6 @@
 
 from django.urls import path
 
-from nfvportal.alarms import views
+from nfvportal.portal.alarms import views
 
 urlpatterns = [path("", views.index, name="alarms")]

@@ -8,13 +8,13 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.utils import timezone
 
-from nfvportal.accounts.access import Role, role_required, sites_of, within_sites
-from nfvportal.alarms.kinds import KINDS, SEVERITIES
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import OPEN_SHOWN, alarm_data, alarm_list, alarms_snapshot, open_alarms
-from nfvportal.alarms.services import KEEP
-from nfvportal.pages.durations import duration_text
-from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.portal.accounts.access import Role, role_required, sites_of, within_sites
+from nfvportal.portal.alarms.kinds import KINDS, SEVERITIES
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import OPEN_SHOWN, alarm_data, alarm_list, alarms_snapshot, open_alarms
+from nfvportal.portal.alarms.services import KEEP
+from nfvportal.portal.web.pages.durations import duration_text
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 COLUMNS = (
     Column("Alarm", "alarm", "title"),

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class AuditConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.audit"
+    name = "nfvportal.portal.audit"
     label = "audit"

@@ -44,7 +44,7 @@ def journal(actor: object = None, *, via: str = "", title: str = "") -> Iterator
             return
         origin = _origin.get() or Origin("")
         # By name: sections build on the services that import this module.
-        recorder = resolve_name("nfvportal.config.recording:Recorder")(_name_of(actor), via, title)
+        recorder = resolve_name("nfvportal.portal.config.recording:Recorder")(_name_of(actor), via, title)
         token = _recorder.set(recorder)
         try:
             yield recorder

@@ -4,7 +4,7 @@ from typing import Any, TypedDict
 
 from django.db.models import QuerySet
 
-from nfvportal.audit.models import AuditEntry
+from nfvportal.portal.audit.models import AuditEntry
 
 
 class AuditData(TypedDict):

@@ -7,8 +7,8 @@ from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.core.serializers.json import DjangoJSONEncoder
 from django.http import HttpRequest
 
-from nfvportal.accounts.sealing import without_secrets
-from nfvportal.audit.models import AuditEntry
+from nfvportal.portal.accounts.sealing import without_secrets
+from nfvportal.portal.audit.models import AuditEntry
 
 
 def audit_record(

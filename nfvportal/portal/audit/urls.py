@@ -2,6 +2,6 @@
 
 from django.urls import path
 
-from nfvportal.audit import views
+from nfvportal.portal.audit import views
 
 urlpatterns = [path("", views.index, name="audit")]

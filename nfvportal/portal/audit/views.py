@@ -5,11 +5,11 @@ from contextlib import suppress
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.audit.selectors import audit_data, audit_list
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.listing import Choice, Column, listing_of
-from nfvportal.rest.strict import BIGGEST_KEY, whole_number
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.audit.selectors import audit_data, audit_list
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
+from nfvportal.portal.web.rest.strict import BIGGEST_KEY, whole_number
 
 FILTERS = ("actor", "action", "subject")
 COLUMNS = (

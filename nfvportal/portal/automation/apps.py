@@ -6,4 +6,4 @@ from django.apps import AppConfig
 class AutomationConfig(AppConfig):
     """Automation rules."""
 
-    name = "nfvportal.automation"
+    name = "nfvportal.portal.automation"

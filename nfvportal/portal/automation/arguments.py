@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from nfvportal.automation.event_paths import PATH, UNTYPED, field_at, field_names
-from nfvportal.inputs.nested import lookup
-from nfvportal.lib.checks import fields_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import fields_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.nested import lookup
 from nfvportal.plugins.schema import Field, Fields, checked_value
 from nfvportal.plugins.typed_input import typed_value
+from nfvportal.portal.automation.event_paths import PATH, UNTYPED, field_at, field_names
 
 REFERENCE: Final = re.compile(rf"\{{({PATH})\}}")
 # Also attempts at a reference, such as { link } and {details['domain']}; but not JSON, or a{2,3} in a pattern.

@@ -5,14 +5,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from nfvportal.automation.event_paths import UNTYPED, checked_field
-from nfvportal.inputs.documents import flag_or_text
-from nfvportal.inputs.nested import lookup, value_text
-from nfvportal.inputs.values import parse_choice
-from nfvportal.lib.checks import list_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import flag_or_text
+from nfvportal.common.inputs.nested import lookup, value_text
+from nfvportal.common.inputs.values import parse_choice
 from nfvportal.plugins.schema import Field, Fields, checked_value
 from nfvportal.plugins.typed_input import typed_value
+from nfvportal.portal.automation.event_paths import UNTYPED, checked_field
 
 Condition = Mapping[str, Any]
 # Each compares the event's value with the rule's.

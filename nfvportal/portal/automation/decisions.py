@@ -4,15 +4,15 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-from nfvportal.automation.arguments import filled_arguments
-from nfvportal.automation.conditions import are_met
-from nfvportal.automation.models import Match, Outcome, Rule
-from nfvportal.events.models import Event
-from nfvportal.events.words import event_sentence
-from nfvportal.inputs.nested import lookup
-from nfvportal.interfaces.catalogue import action_named, event_named
+from nfvportal.common.inputs.nested import lookup
 from nfvportal.plugins import EventType
 from nfvportal.plugins.schema import Field, Fields
+from nfvportal.portal.automation.arguments import filled_arguments
+from nfvportal.portal.automation.conditions import are_met
+from nfvportal.portal.automation.models import Match, Outcome, Rule
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.words import event_sentence
+from nfvportal.portal.interfaces.catalogue import action_named, event_named
 
 HOUR: Final = timedelta(hours=1)
 COMMON_FIELDS: Final[Fields] = {

@@ -8,13 +8,13 @@ from typing import Any, Final
 
 from django.utils import timezone
 
-from nfvportal.automation.decisions import HOUR, History, action_input, match_of, reason_to_skip
-from nfvportal.automation.models import Match, Outcome, Rule
-from nfvportal.automation.validation import check_placeholders, rule_validate
-from nfvportal.events.models import Event
-from nfvportal.interfaces.catalogue import action_named
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.schema import checked_fields
+from nfvportal.portal.automation.decisions import HOUR, History, action_input, match_of, reason_to_skip
+from nfvportal.portal.automation.models import Match, Outcome, Rule
+from nfvportal.portal.automation.validation import check_placeholders, rule_validate
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.catalogue import action_named
 
 DEFAULT_HOURS: Final = 24
 MAX_HOURS: Final = 720

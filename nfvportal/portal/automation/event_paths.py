@@ -4,7 +4,7 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.schema import Field, Fields
 
 PATH: Final = r"\w+(?:\.[\w-]{1,64})*"

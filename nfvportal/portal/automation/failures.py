@@ -5,8 +5,8 @@ import logging
 from django.core.exceptions import PermissionDenied
 from django.db import InterfaceError, OperationalError
 
-from nfvportal.interfaces.contract import NotProvidedError, StateConflictError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import NotProvidedError, StateConflictError
 
 logger = logging.getLogger(__name__)
 

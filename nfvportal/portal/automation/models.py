@@ -5,7 +5,7 @@ from django.contrib.postgres.fields import ArrayField
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 
-from nfvportal.interfaces.models import ActionRun
+from nfvportal.portal.interfaces.models import ActionRun
 
 DAY_S = 86_400
 

@@ -2,10 +2,10 @@
 
 from typing import Final
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.automation.models import Rule
-from nfvportal.automation.validation import rule_warning
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.automation.models import Rule
+from nfvportal.portal.automation.validation import rule_warning
 
 ALARM: Final = "automation.unknown_placeholder"
 

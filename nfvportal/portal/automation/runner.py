@@ -10,16 +10,16 @@ from typing import Final
 from django.db import transaction
 from django.db.models import Q
 
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.automation.decisions import HOUR, History, action_input, match_of, reason_to_skip
-from nfvportal.automation.failures import failure_message
-from nfvportal.automation.models import Match, Outcome, Rule
-from nfvportal.automation.undoing import undo_schedule, undos_trigger
-from nfvportal.automation.validation import rule_problem
-from nfvportal.events.models import Event
-from nfvportal.interfaces.contract import Caller
-from nfvportal.interfaces.services import action_run, announce_change
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.automation.decisions import HOUR, History, action_input, match_of, reason_to_skip
+from nfvportal.portal.automation.failures import failure_message
+from nfvportal.portal.automation.models import Match, Outcome, Rule
+from nfvportal.portal.automation.undoing import undo_schedule, undos_trigger
+from nfvportal.portal.automation.validation import rule_problem
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.services import action_run, announce_change
 
 # An event counts as the effect of an action for this long; a deployment times out sooner.
 EFFECT_WINDOW: Final = timedelta(minutes=5)

@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import Any, Final
 
-from nfvportal.accounts.sealing import HIDDEN, SECRET
-from nfvportal.automation.arguments import REFERENCE
-from nfvportal.automation.models import Rule
-from nfvportal.config.section import FieldPath
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.sealing import HIDDEN, SECRET
+from nfvportal.portal.automation.arguments import REFERENCE
+from nfvportal.portal.automation.models import Rule
+from nfvportal.portal.config.section import FieldPath
 
 # Older releases stored arguments of any depth. What lies deeper is hidden, so that nothing recurses into it.
 DEPTH_MAX: Final = 50

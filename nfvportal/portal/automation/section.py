@@ -2,12 +2,12 @@
 
 from django.db.models import QuerySet
 
-from nfvportal.accounts.access import Role
-from nfvportal.automation.api.serializers import AutomationRuleSerializer
-from nfvportal.automation.models import Rule
-from nfvportal.automation.secrets import is_same_destination, is_secret_argument
-from nfvportal.automation.services import is_available, rule_delete, rule_save
-from nfvportal.config.section import Data, FieldPath, Section
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.automation.api.serializers import AutomationRuleSerializer
+from nfvportal.portal.automation.models import Rule
+from nfvportal.portal.automation.secrets import is_same_destination, is_secret_argument
+from nfvportal.portal.automation.services import is_available, rule_delete, rule_save
+from nfvportal.portal.config.section import Data, FieldPath, Section
 
 
 class Rules(Section):

@@ -8,13 +8,13 @@ from typing import Any, Final
 
 from django.db import connection
 
-from nfvportal.accounts.access import AnyUser
-from nfvportal.automation.conditions import operators_for
-from nfvportal.automation.decisions import event_fields
-from nfvportal.interfaces.catalogue import denial
-from nfvportal.interfaces.contract import Caller
 from nfvportal.plugins.registry import registry
 from nfvportal.plugins.schema import Fields
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.automation.conditions import operators_for
+from nfvportal.portal.automation.decisions import event_fields
+from nfvportal.portal.interfaces.catalogue import denial
+from nfvportal.portal.interfaces.contract import Caller
 
 MAX_SUGGESTIONS: Final = 1000
 # Plain SQL, because it runs for every event and the ORM takes longer to build it than PostgreSQL to run it.

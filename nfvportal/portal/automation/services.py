@@ -6,21 +6,21 @@ from typing import Any, Final
 from django.contrib.auth.models import User
 from django.db import IntegrityError, transaction
 
-from nfvportal.accounts.access import AnyUser
-from nfvportal.alarms.services import alarms_clear_where
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.automation.models import Rule
-from nfvportal.automation.secrets import arguments_with_secrets, shown_arguments
-from nfvportal.automation.validation import check_placeholders, rule_validate
-from nfvportal.config.section import SystemActor
-from nfvportal.interfaces.catalogue import check_permission, is_provided
-from nfvportal.interfaces.contract import Caller
-from nfvportal.interfaces.services import announce_change
-from nfvportal.inventory.seeds import seed_once
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.discovery import AppError
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.alarms.services import alarms_clear_where
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.automation.models import Rule
+from nfvportal.portal.automation.secrets import arguments_with_secrets, shown_arguments
+from nfvportal.portal.automation.validation import check_placeholders, rule_validate
+from nfvportal.portal.config.section import SystemActor
+from nfvportal.portal.interfaces.catalogue import check_permission, is_provided
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.services import announce_change
+from nfvportal.portal.inventory.seeds import seed_once
 
 EDITABLE: Final = (
     "name", "description", "is_enabled", "event", "conditions", "group_by", "min_events", "within_s", "action",

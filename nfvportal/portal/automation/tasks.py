@@ -3,12 +3,12 @@
 from celery import shared_task
 from django.db.models import Expression
 
-from nfvportal.automation.models import Match
-from nfvportal.automation.placeholder_alarms import placeholder_alarms_update
-from nfvportal.automation.runner import event_process
-from nfvportal.automation.undoing import undos_run
-from nfvportal.events.models import Event
-from nfvportal.workers.work import Work
+from nfvportal.portal.automation.models import Match
+from nfvportal.portal.automation.placeholder_alarms import placeholder_alarms_update
+from nfvportal.portal.automation.runner import event_process
+from nfvportal.portal.automation.undoing import undos_run
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.events.models import Event
 
 
 @shared_task(name="automation.process_event")

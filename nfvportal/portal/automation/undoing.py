@@ -9,14 +9,14 @@ from typing import Final
 from django.db import transaction
 from django.utils import timezone
 
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.automation.decisions import event_values
-from nfvportal.automation.failures import failure_message
-from nfvportal.automation.models import Match, Rule
-from nfvportal.events.models import Event
-from nfvportal.inputs.nested import lookup
-from nfvportal.interfaces.contract import Caller
-from nfvportal.interfaces.services import action_undo, announce_change
+from nfvportal.common.inputs.nested import lookup
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.automation.decisions import event_values
+from nfvportal.portal.automation.failures import failure_message
+from nfvportal.portal.automation.models import Match, Rule
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.services import action_undo, announce_change
 
 RETRY_AFTER: Final = timedelta(seconds=30)
 MAX_ATTEMPTS: Final = 10

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.automation import views
+from nfvportal.portal.automation import views
 
 urlpatterns = [
     path("", views.rules, name="automation"),

@@ -3,17 +3,17 @@
 from collections.abc import Callable
 from typing import TypeVar
 
-from nfvportal.accounts.access import Role, has_role
-from nfvportal.automation.arguments import checked_arguments, unknown_placeholders
-from nfvportal.automation.conditions import checked_condition
-from nfvportal.automation.decisions import event_fields
-from nfvportal.automation.event_paths import checked_field, field_at
-from nfvportal.automation.models import Rule
-from nfvportal.automation.secrets import shown_arguments
-from nfvportal.interfaces.catalogue import action_named, denial, event_named
-from nfvportal.interfaces.contract import Caller, NotProvidedError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import Action
+from nfvportal.portal.accounts.access import Role, has_role
+from nfvportal.portal.automation.arguments import checked_arguments, unknown_placeholders
+from nfvportal.portal.automation.conditions import checked_condition
+from nfvportal.portal.automation.decisions import event_fields
+from nfvportal.portal.automation.event_paths import checked_field, field_at
+from nfvportal.portal.automation.models import Rule
+from nfvportal.portal.automation.secrets import shown_arguments
+from nfvportal.portal.interfaces.catalogue import action_named, denial, event_named
+from nfvportal.portal.interfaces.contract import Caller, NotProvidedError
 
 T = TypeVar("T")
 

@@ -5,16 +5,16 @@ from django.db.models import OuterRef, Subquery
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.automation.api.serializers import AutomationRuleSerializer
-from nfvportal.automation.models import Match, Outcome, Rule
-from nfvportal.automation.selectors import editor_catalogue
-from nfvportal.automation.validation import rule_problem, rule_warning
-from nfvportal.interfaces.contract import Caller
-from nfvportal.interfaces.selectors import action_run_list
-from nfvportal.pages.listing import Choice, Column, listing_of
 from nfvportal.plugins.registry import registry
-from nfvportal.rest.entity_tags import entity_tag
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.automation.api.serializers import AutomationRuleSerializer
+from nfvportal.portal.automation.models import Match, Outcome, Rule
+from nfvportal.portal.automation.selectors import editor_catalogue
+from nfvportal.portal.automation.validation import rule_problem, rule_warning
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.selectors import action_run_list
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
+from nfvportal.portal.web.rest.entity_tags import entity_tag
 
 
 @role_required(Role.VIEWER)

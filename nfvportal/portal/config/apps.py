@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class ConfigConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.config"
+    name = "nfvportal.portal.config"
     label = "config"

@@ -6,12 +6,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from nfvportal.config.outcome import ConfigError, Problem, key_name
-from nfvportal.inputs.documents import DOCUMENT_MAX_BYTES, Document, DocumentError, read_document
-from nfvportal.inputs.text import place, read_bytes
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import DOCUMENT_MAX_BYTES, Document, DocumentError, read_document
+from nfvportal.common.inputs.text import place, read_bytes
 from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.config.outcome import ConfigError, Problem, key_name
 
 VERSION: Final = 1
 SUFFIXES: Final = (".yaml", ".yml", ".json")

@@ -7,17 +7,17 @@ from typing import Final
 
 from django.db import IntegrityError, connection
 
-from nfvportal.accounts.access import AnyUser
-from nfvportal.conf.django_apps import disabled_app_conflict
-from nfvportal.config.bundle import Bundle
-from nfvportal.config.entries import entries_check
-from nfvportal.config.outcome import ConfigError, Outcome, Problem
-from nfvportal.config.pruning import Pruner
-from nfvportal.config.references import Resolver
-from nfvportal.config.related import MISSING
-from nfvportal.config.saving import REJECTIONS, Saver, causes_of
-from nfvportal.config.section import Actor, Key, Section, section_named
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.base.django_apps import disabled_app_conflict
+from nfvportal.portal.config.bundle import Bundle
+from nfvportal.portal.config.entries import entries_check
+from nfvportal.portal.config.outcome import ConfigError, Outcome, Problem
+from nfvportal.portal.config.pruning import Pruner
+from nfvportal.portal.config.references import Resolver
+from nfvportal.portal.config.related import MISSING
+from nfvportal.portal.config.saving import REJECTIONS, Saver, causes_of
+from nfvportal.portal.config.section import Actor, Key, Section, section_named
 
 MAX_PASSES: Final = 8
 _ACTIONS: Final = ("create", "update", "delete")

@@ -5,11 +5,11 @@ from typing import Any
 
 from rest_framework import serializers
 
-from nfvportal.config.bundle import Entry, printable, unknown_name
-from nfvportal.config.outcome import Problem
-from nfvportal.config.section import Data, FieldPath, Key, Section
-from nfvportal.inputs.documents import Document
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import Document
+from nfvportal.portal.config.bundle import Entry, printable, unknown_name
+from nfvportal.portal.config.outcome import Problem
+from nfvportal.portal.config.section import Data, FieldPath, Key, Section
 
 _TEXT_FIELDS = (serializers.CharField, serializers.RelatedField)
 

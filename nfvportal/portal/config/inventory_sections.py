@@ -9,22 +9,22 @@ from django import forms
 from django.db.models import Model, QuerySet
 from rest_framework.validators import UniqueValidator
 
-from nfvportal.accounts.access import Role
-from nfvportal.config.schema import object_schema
-from nfvportal.config.section import Actor, Data, Key, Section
-from nfvportal.desired import SPECS
-from nfvportal.inventory import selectors
-from nfvportal.inventory.api.serializers import (
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.config.schema import object_schema
+from nfvportal.portal.config.section import Actor, Data, Key, Section
+from nfvportal.portal.inventory import selectors
+from nfvportal.portal.inventory.api.serializers import (
     DeviceSerializer,
     InterfaceSerializer,
     LinkSerializer,
     SiteSerializer,
 )
-from nfvportal.inventory.kernel_needs import kernel_warnings
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.inventory.services import entity_delete, fields_save
-from nfvportal.pages import widgets
-from nfvportal.pages.form_layout import Step
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.kernel_needs import kernel_warnings
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.services import entity_delete, fields_save
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.form_layout import Step
 
 AUTO: Final = "auto"
 
@@ -66,7 +66,7 @@ class Sites(InventorySection):
     individual = ("title", "latitude", "longitude")
     steps = (Step("Site", ["name", "title", "latitude", "longitude"]), Step("Tags", ["tags"]))
     loses = "history and alarms"
-    form = "nfvportal.changes.core_forms:SiteForm"
+    form = "nfvportal.portal.config.changes.core_forms:SiteForm"
 
     def rows(self) -> QuerySet[Site]:
         """Return all sites."""

@@ -11,10 +11,10 @@ from typing import Any, Final
 from django.core.serializers.json import DjangoJSONEncoder
 from django.utils.crypto import salted_hmac
 
-from nfvportal.accounts.sealing import SECRET
-from nfvportal.config.entries import stored_data
-from nfvportal.config.references import HIDDEN
-from nfvportal.config.section import Data, FieldPath, Section
+from nfvportal.portal.accounts.sealing import SECRET
+from nfvportal.portal.config.entries import stored_data
+from nfvportal.portal.config.references import HIDDEN
+from nfvportal.portal.config.section import Data, FieldPath, Section
 
 _MASK: Final = re.compile(r"\(secret [0-9a-f]{6}\)")
 

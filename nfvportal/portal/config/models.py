@@ -5,9 +5,9 @@ from django.contrib.postgres.indexes import GinIndex
 from django.db import models
 from django.db.models.functions import Now
 
-from nfvportal.accounts.fields import SealedJSONField
-from nfvportal.config.outcome import key_name
-from nfvportal.jobs.models import Job
+from nfvportal.portal.accounts.fields import SealedJSONField
+from nfvportal.portal.config.outcome import key_name
+from nfvportal.portal.jobs.models import Job
 
 
 class RunAction(models.TextChoices):

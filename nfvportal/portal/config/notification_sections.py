@@ -5,16 +5,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from django import forms
 from django.db.models import QuerySet
 
-from nfvportal.accounts.access import Role, within_sites
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.config.models import ChangeRecord
-from nfvportal.config.section import Data, Section
-from nfvportal.inventory.selectors import site_list, site_tags
-from nfvportal.notices.api.serializers import RecipientSerializer, SilenceSerializer
-from nfvportal.notices.models import Recipient, Silence
-from nfvportal.notices.services import address_set, entity_delete, recipient_save, silence_save
-from nfvportal.pages import widgets
-from nfvportal.pages.form_layout import Step
+from nfvportal.portal.accounts.access import Role, within_sites
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.inventory.selectors import site_list, site_tags
+from nfvportal.portal.notices.api.serializers import RecipientSerializer, SilenceSerializer
+from nfvportal.portal.notices.models import Recipient, Silence
+from nfvportal.portal.notices.services import address_set, entity_delete, recipient_save, silence_save
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.form_layout import Step
 
 
 class Recipients(Section):
@@ -30,7 +30,7 @@ class Recipients(Section):
         Step("Alarms", ["severity", "kinds", "sites"], "Select no kind, or no site, for all."),
     )
     loses = "delivery log"
-    form = "nfvportal.changes.core_forms:RecipientForm"
+    form = "nfvportal.portal.config.changes.core_forms:RecipientForm"
 
     def rows(self) -> QuerySet[Recipient]:
         """Return all recipients."""

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
 
-from nfvportal.inputs.text import place
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import place
 
 MAX_PROBLEMS: Final = 100
 Action = Literal["create", "update", "delete"]

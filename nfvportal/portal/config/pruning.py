@@ -6,12 +6,12 @@ from typing import Any, Final
 
 from django.db import transaction
 
-from nfvportal.audit.journal import current_recorder
-from nfvportal.config.entries import key_of, stored_data
-from nfvportal.config.outcome import Change, Outcome, Problem, key_name
-from nfvportal.config.references import without_secrets
-from nfvportal.config.saving import REJECTIONS, causes_of, chunks
-from nfvportal.config.section import Data, Key, Section
+from nfvportal.portal.audit.journal import current_recorder
+from nfvportal.portal.config.entries import key_of, stored_data
+from nfvportal.portal.config.outcome import Change, Outcome, Problem, key_name
+from nfvportal.portal.config.references import without_secrets
+from nfvportal.portal.config.saving import REJECTIONS, causes_of, chunks
+from nfvportal.portal.config.section import Data, Key, Section
 
 # Deleting more objects than this needs confirmation if they are also more than half of their section.
 MASS_DELETION: Final = 20

@@ -9,11 +9,11 @@ from typing import Any, Final
 from django.db.models import CASCADE, SET_NULL, Model
 from django.utils import timezone
 
-from nfvportal.config.entries import key_of
-from nfvportal.config.masks import snapshot
-from nfvportal.config.models import ChangeRecord, ChangeSet
-from nfvportal.config.section import Data, Section, SystemActor, section_named
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.config.entries import key_of
+from nfvportal.portal.config.masks import snapshot
+from nfvportal.portal.config.models import ChangeRecord, ChangeSet
+from nfvportal.portal.config.section import Data, Section, SystemActor, section_named
 
 # Up to here, a number without a unit was probably meant as Mbit/s.
 IMPLAUSIBLE_BPS: Final = 10_000

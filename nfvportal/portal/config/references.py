@@ -7,11 +7,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from nfvportal.config.bundle import Bundle, Entry, printable
-from nfvportal.config.section import Data, FieldPath, Key, Section
-from nfvportal.inputs.document_syntax import field_name
-from nfvportal.inputs.text import read_text
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.document_syntax import field_name
+from nfvportal.common.inputs.text import read_text
+from nfvportal.portal.config.bundle import Bundle, Entry, printable
+from nfvportal.portal.config.section import Data, FieldPath, Key, Section
 
 HIDDEN: Final = "(secret)"
 CHANGED: Final = "(new secret)"

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from rest_framework import serializers
 
-from nfvportal.config.section import Data, Section
+from nfvportal.portal.config.section import Data, Section
 
 MISSING: Final = "there is no "
 

@@ -4,8 +4,8 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from nfvportal.config.outcome import Outcome
-from nfvportal.inputs.documents import write_document
+from nfvportal.common.inputs.documents import write_document
+from nfvportal.portal.config.outcome import Outcome
 
 FORMATS: Final = ("yaml", "json")
 _SIGNS: Final = {"create": "+", "update": "~", "delete": "-"}

@@ -8,11 +8,11 @@ from typing import Any, Final
 
 from django.utils.text import capfirst
 
-from nfvportal.config.entries import key_of
-from nfvportal.config.masks import snapshot
-from nfvportal.config.outcome import key_name
-from nfvportal.config.section import Data, Edit, Section, section_named
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.config.entries import key_of
+from nfvportal.portal.config.masks import snapshot
+from nfvportal.portal.config.outcome import key_name
+from nfvportal.portal.config.section import Data, Edit, Section, section_named
 
 Network = IPv4Network | IPv6Network
 _LITERAL: Final = re.compile(

@@ -8,16 +8,16 @@ from django.contrib.auth.models import User
 from django.db import transaction
 from django.db.models import QuerySet
 
-from nfvportal.accounts.access import Role, has_role
-from nfvportal.config.bundle import Bundle, bundle_read, printable
-from nfvportal.config.models import ConfigRun, RunAction
-from nfvportal.config.outcome import ConfigError
-from nfvportal.config.section import Actor
-from nfvportal.config.services import config_apply, config_try_lock
-from nfvportal.jobs.models import JobState
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, has_role
+from nfvportal.portal.config.bundle import Bundle, bundle_read, printable
+from nfvportal.portal.config.models import ConfigRun, RunAction
+from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.section import Actor
+from nfvportal.portal.config.services import config_apply, config_try_lock
+from nfvportal.portal.jobs.models import JobState
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
 
 # About 200 objects, which take a few seconds.
 INLINE_MAX_CHARS: Final = 16_000

@@ -9,15 +9,15 @@ from django.db import DataError, IntegrityError, transaction
 from rest_framework.exceptions import ValidationError
 from rest_framework.fields import get_error_detail
 
-from nfvportal.audit.journal import current_recorder
-from nfvportal.config.bundle import Entry
-from nfvportal.config.entries import is_unchanged, key_of, stored_data
-from nfvportal.config.outcome import Change, Outcome, Problem
-from nfvportal.config.references import Resolver, without_secrets
-from nfvportal.config.related import related_loaded
-from nfvportal.config.section import Data, Key, Section
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.problems import field_errors
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import current_recorder
+from nfvportal.portal.config.bundle import Entry
+from nfvportal.portal.config.entries import is_unchanged, key_of, stored_data
+from nfvportal.portal.config.outcome import Change, Outcome, Problem
+from nfvportal.portal.config.references import Resolver, without_secrets
+from nfvportal.portal.config.related import related_loaded
+from nfvportal.portal.config.section import Data, Key, Section
+from nfvportal.portal.web.rest.problems import field_errors
 
 CHUNK: Final = 100
 REJECTIONS: Final = (InvalidInputError, ValidationError, ModelValidationError, IntegrityError, DataError)

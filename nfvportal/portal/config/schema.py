@@ -6,11 +6,11 @@ from typing import Any, Final
 
 from rest_framework import serializers
 
-from nfvportal.config.bundle import VERSION
-from nfvportal.config.engine import sections_for
-from nfvportal.config.section import Data, Section, SystemActor
-from nfvportal.inputs.quantities import has_unit
-from nfvportal.rest.typed import model_default
+from nfvportal.common.inputs.quantities import has_unit
+from nfvportal.portal.config.bundle import VERSION
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.section import Data, Section, SystemActor
+from nfvportal.portal.web.rest.typed import model_default
 
 SECRET_SCHEMA: Final = {"$ref": "#/$defs/secret"}
 _TYPES: Final[tuple[tuple[Any, Data], ...]] = (

@@ -19,10 +19,10 @@ from django.core.exceptions import ValidationError as ModelValidationError
 from django.db.models import Model, QuerySet
 from rest_framework import serializers
 
-from nfvportal.accounts.access import AnyUser, Role, has_role, within_sites
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.form_layout import Step
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role, within_sites
+from nfvportal.portal.web.pages.form_layout import Step
 
 Data = dict[str, Any]
 Key = tuple[str, ...]

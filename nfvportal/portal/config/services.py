@@ -6,17 +6,17 @@ from typing import Any, Final
 
 from django.db import connection, transaction
 
-from nfvportal.audit.journal import journal
-from nfvportal.audit.services import audit_record
-from nfvportal.config.bundle import VERSION, Bundle, bundle_of, printable, unknown_section
-from nfvportal.config.engine import Options, Run, sections_for
-from nfvportal.config.entries import key_of, stored_data
-from nfvportal.config.outcome import ConfigError, Outcome, Problem, key_name
-from nfvportal.config.references import with_references
-from nfvportal.config.section import Actor, Data, Key, Section, SystemActor
-from nfvportal.inventory.bulk import bulk_changes
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.config.bundle import VERSION, Bundle, bundle_of, printable, unknown_section
+from nfvportal.portal.config.engine import Options, Run, sections_for
+from nfvportal.portal.config.entries import key_of, stored_data
+from nfvportal.portal.config.outcome import ConfigError, Outcome, Problem, key_name
+from nfvportal.portal.config.references import with_references
+from nfvportal.portal.config.section import Actor, Data, Key, Section, SystemActor
+from nfvportal.portal.inventory.bulk import bulk_changes
 
 LOCK: Final = 0x6E667663  # "nfvc"
 _LOCK_RETRY_S: Final = 0.2

@@ -8,9 +8,9 @@ from typing import Final
 from django.core.management.base import CommandError, OutputWrapper
 from django.db import OperationalError
 
-from nfvportal.config.outcome import Outcome
-from nfvportal.config.render import outcome_text
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.outcome import Outcome
+from nfvportal.portal.config.render import outcome_text
 
 EXIT_DIFFERENCES: Final = 3  # 1 is an error, and 2 is argparse's status for wrong arguments
 

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.config import views
+from nfvportal.portal.config import views
 
 urlpatterns = [
     path("", views.index, name="config"),

@@ -10,13 +10,13 @@ from django.contrib.auth.models import User
 from django.db.models import Exists, OuterRef, Q, QuerySet
 from rest_framework import serializers
 
-from nfvportal.accounts.access import AnyUser, Role
-from nfvportal.accounts.users import EDITABLE, user_delete, user_fields, user_list, user_save
-from nfvportal.config.section import Data, Section
-from nfvportal.inventory.models import Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.form_layout import Step
-from nfvportal.rest.strict import StrictModelSerializer
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import AnyUser, Role
+from nfvportal.portal.accounts.users import EDITABLE, user_delete, user_fields, user_list, user_save
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.web.pages.form_layout import Step
+from nfvportal.portal.web.rest.strict import StrictModelSerializer
 
 NO_PASSWORD = "new users have no password; set one in Settings > Users or with changepassword"  # noqa: S105
 
@@ -55,7 +55,7 @@ class Users(Section):
         Step("Site restrictions", ["sites"], "Select none for all sites."),
     )
     loses = "password, API tokens and second factor"
-    form = "nfvportal.changes.core_forms:UserForm"
+    form = "nfvportal.portal.config.changes.core_forms:UserForm"
 
     def rows(self) -> QuerySet[User]:
         """Return all users."""

@@ -10,17 +10,17 @@ from django.core.files.uploadedfile import UploadedFile
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.config.api.views import export_response
-from nfvportal.config.models import RunAction
-from nfvportal.config.pruning import MASS_DELETION
-from nfvportal.config.render import field_lines
-from nfvportal.config.runs import run_confirm, run_data, run_list, run_start, run_state
-from nfvportal.inputs.text import check_size, decode
-from nfvportal.inputs.text import place as file_place
-from nfvportal.jobs.models import FINISHED_STATES
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import check_size, decode
+from nfvportal.common.inputs.text import place as file_place
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.config.api.views import export_response
+from nfvportal.portal.config.models import RunAction
+from nfvportal.portal.config.pruning import MASS_DELETION
+from nfvportal.portal.config.render import field_lines
+from nfvportal.portal.config.runs import run_confirm, run_data, run_list, run_start, run_state
+from nfvportal.portal.jobs.models import FINISHED_STATES
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 RECENT_RUNS: Final = 10
 ACTIONS: Final = {"delete": "Delete", "update": "Update", "create": "Create"}

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class TestbedConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.testbed"
+    name = "nfvportal.portal.demo"
     label = "testbed"

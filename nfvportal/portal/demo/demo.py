@@ -11,12 +11,12 @@ from django.db import transaction
 from django.db.models import Q
 from django.utils import timezone
 
-from nfvportal.inventory.desired_states import roles_mark
-from nfvportal.inventory.seeds import demo_setups_run
 from nfvportal.lab.topology import DEMO
-from nfvportal.live.publish import followed_kinds
 from nfvportal.plugins.registry import registry
-from nfvportal.testbed.models import HeavyTraffic
+from nfvportal.portal.demo.models import HeavyTraffic
+from nfvportal.portal.inventory.desired_states import roles_mark
+from nfvportal.portal.inventory.seeds import demo_setups_run
+from nfvportal.portal.web.live.publish import followed_kinds
 
 
 class TrafficState(TypedDict):

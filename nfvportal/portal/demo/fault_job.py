@@ -3,10 +3,10 @@
 import time
 from typing import Any
 
-from nfvportal.jobs.runner import JobCancelled, JobHandle
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.client import LabRefused, LabUnavailable
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.testbed.services import fault_clear, fault_inject
+from nfvportal.portal.demo.services import fault_clear, fault_inject
+from nfvportal.portal.jobs.runner import JobCancelled, JobHandle
 
 STEP_S = 0.25
 

@@ -7,9 +7,9 @@ from typing import Any
 
 from django.conf import settings
 
-from nfvportal.events.services import event_publish
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.topology import load_topology
+from nfvportal.portal.events.services import event_publish
 
 
 def lab() -> LabClient:

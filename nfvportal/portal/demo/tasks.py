@@ -3,8 +3,8 @@
 from celery import shared_task
 from django.db.models import Expression
 
-from nfvportal.testbed.demo import demo_reconcile, is_demo
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.demo.demo import demo_reconcile, is_demo
 
 
 @shared_task(name="lab.demo")

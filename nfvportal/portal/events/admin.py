@@ -2,8 +2,8 @@
 
 from django.contrib import admin
 
-from nfvportal.accounts.read_only import ReadOnlyAdmin
-from nfvportal.events.models import Event
+from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.events.models import Event
 
 
 @admin.register(Event)

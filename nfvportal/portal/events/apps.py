@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class EventsConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.events"
+    name = "nfvportal.portal.events"
     label = "events"

@@ -14,10 +14,10 @@ from django.core.cache import cache
 from django.db.models import F, Func, QuerySet, Value
 from django.utils import timezone
 
-from nfvportal.bulk_sql import lock_timeout, try_lock
-from nfvportal.events.models import Event
-from nfvportal.events.services import BULK, bulk_reactions_wake, event_dispatch
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.base.bulk_sql import lock_timeout, try_lock
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import BULK, bulk_reactions_wake, event_dispatch
 
 logger = logging.getLogger(__name__)
 LOCK: Final = 0x6E667672  # "nfvr"

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 from django.db.models import Q, QuerySet
 
-from nfvportal.events.models import Event
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
 
 # A gap that is older than this was a rollback or a deletion.
 GAP_TIMEOUT_S: Final = 600

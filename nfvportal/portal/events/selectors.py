@@ -5,8 +5,8 @@ from typing import Any, TypedDict
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db.models import QuerySet
 
-from nfvportal.accounts.access import within_sites
-from nfvportal.events.models import Event
+from nfvportal.portal.accounts.access import within_sites
+from nfvportal.portal.events.models import Event
 
 SNAPSHOT_EVENTS = 50
 

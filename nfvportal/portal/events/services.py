@@ -11,11 +11,11 @@ from django.db.models import F, Func, Q, Value
 from django.utils import timezone
 
 from nfvportal.celery import app
-from nfvportal.events.models import Event
-from nfvportal.events.selectors import event_data
-from nfvportal.live.publish import followed, publish
 from nfvportal.plugins.manifest import EventSeverity
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.selectors import event_data
+from nfvportal.portal.web.live.publish import followed, publish
 
 logger = logging.getLogger(__name__)
 DISPATCH_TIMEOUT = timedelta(seconds=2)

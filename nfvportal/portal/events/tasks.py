@@ -5,11 +5,11 @@ from typing import Any
 from celery import Task, shared_task, signals, states
 from django.db.models import Expression
 
-from nfvportal.events.bulk_reactions import bulk_reactions_run, waiting_events
-from nfvportal.events.models import Event
-from nfvportal.events.services import DISPATCH_TIMEOUT, REACTION_TIMEOUT, events_sweep, reaction_finish
 from nfvportal.plugins.registry import registry
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.events.bulk_reactions import bulk_reactions_run, waiting_events
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import DISPATCH_TIMEOUT, REACTION_TIMEOUT, events_sweep, reaction_finish
 
 REACTIONS = frozenset(task for tasks in registry().reactions.values() for task in tasks).union(
     registry().subscriptions

@@ -5,10 +5,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from nfvportal.events.models import Event
-from nfvportal.inputs.nested import value_text
+from nfvportal.common.inputs.nested import value_text
 from nfvportal.plugins.manifest import EventSeverity
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.events.models import Event
 
 EVENT_TYPES = registry().events
 _DOUBLED_FULL_STOP = re.compile(r"\.\.(?= |$)")

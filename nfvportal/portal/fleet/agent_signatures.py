@@ -4,9 +4,9 @@ from django.conf import settings
 from django.db import transaction
 
 from nfvportal.agent.signatures import keys_in, signature_check
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
-from nfvportal.inventory.models import AgentSignature
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.fleet.agent_archive import agent_archive, agent_sha256
+from nfvportal.portal.inventory.models import AgentSignature
 
 
 def signing_keys() -> list[str]:

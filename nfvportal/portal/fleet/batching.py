@@ -9,7 +9,7 @@ from typing import Any, Final, Generic, ParamSpec, TypeVar
 from channels.db import DatabaseSyncToAsync
 from django.db import InterfaceError, OperationalError
 
-from nfvportal.lib.wire import Frame
+from nfvportal.common.wire import Frame
 
 logger = logging.getLogger(__name__)
 P = ParamSpec("P")

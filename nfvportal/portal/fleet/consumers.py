@@ -16,24 +16,19 @@ from channels.consumer import get_handler_name
 from channels.generic.websocket import AsyncWebsocketConsumer
 from prometheus_client import Counter
 
-from nfvportal.inventory import sessions
-from nfvportal.inventory.agent_messages import answer_deliver
-from nfvportal.inventory.batching import Batcher, FrameQueue, in_database
-from nfvportal.inventory.desired_states import desired_states_applied
-from nfvportal.inventory.fleet import Fleet, alone
-from nfvportal.inventory.kernel_needs import kernel_report
-from nfvportal.inventory.ownership import rejection_record
-from nfvportal.inventory.reported_interfaces import interface_reports_store
-from nfvportal.inventory.samples import DROPPED, samples_forward
-from nfvportal.inventory.summaries import summaries_queue
-from nfvportal.inventory.update_job import rejection_report
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.wire import TRY_AGAIN_CLOSE
-from nfvportal.southbound.clocks import DeviceClock, in_portal_time
-from nfvportal.southbound.quota import DeviceQuotas, quotas_make
-from nfvportal.southbound.refusals import RefusalBrake
-from nfvportal.southbound.session import (
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.wire import TRY_AGAIN_CLOSE
+from nfvportal.portal.fleet import sessions
+from nfvportal.portal.fleet.batching import Batcher, FrameQueue, in_database
+from nfvportal.portal.fleet.fleet import Fleet, alone
+from nfvportal.portal.fleet.ownership import rejection_record
+from nfvportal.portal.fleet.reported_interfaces import interface_reports_store
+from nfvportal.portal.fleet.samples import DROPPED, samples_forward
+from nfvportal.portal.fleet.southbound.clocks import DeviceClock, in_portal_time
+from nfvportal.portal.fleet.southbound.quota import DeviceQuotas, quotas_make
+from nfvportal.portal.fleet.southbound.refusals import RefusalBrake
+from nfvportal.portal.fleet.southbound.session import (
     Action,
     ClockSeen,
     Close,
@@ -55,6 +50,11 @@ from nfvportal.southbound.session import (
     StoreSummary,
     StoreUpdateRejection,
 )
+from nfvportal.portal.fleet.summaries import summaries_queue
+from nfvportal.portal.fleet.update_job import rejection_report
+from nfvportal.portal.inventory.agent_messages import answer_deliver
+from nfvportal.portal.inventory.desired_states import desired_states_applied
+from nfvportal.portal.inventory.kernel_needs import kernel_report
 
 logger = logging.getLogger(__name__)
 

@@ -7,11 +7,11 @@ from typing import Final
 from django.core.cache import cache
 from django.utils import timezone
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import MAX_MESSAGE_LENGTH, AlarmReport, alarms_update
-from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
-from nfvportal.inventory.sessions import ADMITTING
-from nfvportal.lib import wire
+from nfvportal.common import wire
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import MAX_MESSAGE_LENGTH, AlarmReport, alarms_update
+from nfvportal.portal.fleet.sessions import ADMITTING
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
 
 OFFLINE: Final = "inventory.device_offline"
 ROLLED_BACK: Final = "inventory.change_rolled_back"

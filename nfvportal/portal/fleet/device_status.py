@@ -9,11 +9,11 @@ from typing import Any, Final, NamedTuple
 from django.db.models import Q
 from django.utils import timezone
 
-from nfvportal.accounts.sealing import without_secrets
-from nfvportal.desired import Spec, Words, spec_summary
-from nfvportal.inventory.answers import Answer, AnswerWord, answers_of
-from nfvportal.inventory.models import Device, DeviceStatus, Interface, Link
-from nfvportal.inventory.selectors import link_list
+from nfvportal.portal.accounts.sealing import without_secrets
+from nfvportal.portal.inventory.answers import Answer, AnswerWord, answers_of
+from nfvportal.portal.inventory.desired import Spec, Words, spec_summary
+from nfvportal.portal.inventory.models import Device, DeviceStatus, Interface, Link
+from nfvportal.portal.inventory.selectors import link_list
 
 LINKS_SHOWN: Final = 25
 

@@ -9,10 +9,10 @@ from typing import Any, Final, Protocol
 
 from channels.layers import get_channel_layer
 
-from nfvportal.events.bulk_reactions import storm_note
-from nfvportal.inventory import sessions
-from nfvportal.inventory.agent_messages import AGENTS_GROUP
-from nfvportal.inventory.batching import in_database
+from nfvportal.portal.events.bulk_reactions import storm_note
+from nfvportal.portal.fleet import sessions
+from nfvportal.portal.fleet.batching import in_database
+from nfvportal.portal.inventory.agent_messages import AGENTS_GROUP
 
 logger = logging.getLogger(__name__)
 # Messages of the channel layer may be lost with Valkey; looking into the tables every few seconds makes up for it.

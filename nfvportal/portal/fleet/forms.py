@@ -2,10 +2,10 @@
 
 from django import forms
 
-from nfvportal.desired import SPECS
-from nfvportal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
-from nfvportal.inventory.models import Device, DeviceKind
-from nfvportal.inventory.services import Actor
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
+from nfvportal.portal.inventory.models import Device, DeviceKind
+from nfvportal.portal.inventory.services import Actor
 
 
 class DeviceForm(GuidedForm):

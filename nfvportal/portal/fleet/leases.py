@@ -7,8 +7,8 @@ from typing import Final
 
 import redis
 
-from nfvportal.health.heartbeats import valkey
-from nfvportal.inventory.agent_messages import agent_tell
+from nfvportal.portal.inventory.agent_messages import agent_tell
+from nfvportal.portal.runtime.health.heartbeats import valkey
 
 logger = logging.getLogger(__name__)
 KEY: Final = "nfvportal:leases"

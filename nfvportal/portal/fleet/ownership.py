@@ -10,11 +10,11 @@ from typing import Any, Final
 
 from prometheus_client import Counter
 
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.standby import principal_ids
 from nfvportal.plugins import Owner
 from nfvportal.plugins.registry import registry
-from nfvportal.southbound.refusals import RefusalBrake
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.fleet.southbound.refusals import RefusalBrake
+from nfvportal.portal.inventory.standby import principal_ids
 
 logger = logging.getLogger(__name__)
 Columns = Mapping[str, Sequence[Any]]

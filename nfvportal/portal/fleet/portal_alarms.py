@@ -10,13 +10,13 @@ from django.core.cache import cache
 from django.db.models import Min
 from django.utils import timezone
 
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.events.models import Event
-from nfvportal.health.heartbeats import waiting_counts
-from nfvportal.health.selectors import FREE_MIN, WAITING_MAX
-from nfvportal.health.shared_metrics import shared_total
-from nfvportal.inventory.models import QueuedSummary
-from nfvportal.rest.outages import FOLDERS
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import QueuedSummary
+from nfvportal.portal.runtime.health.heartbeats import waiting_counts
+from nfvportal.portal.runtime.health.selectors import FREE_MIN, WAITING_MAX
+from nfvportal.portal.runtime.health.shared_metrics import shared_total
+from nfvportal.portal.web.rest.outages import FOLDERS
 
 LATE_AFTER: Final = timedelta(minutes=1)
 DROPPED_BEFORE: Final = "inventory:dropped_before"

@@ -9,13 +9,13 @@ from typing import Any
 from django.core.exceptions import ValidationError
 from django.db import transaction
 
-from nfvportal.desired import SPECS
-from nfvportal.inventory.desired_states import device_announce
-from nfvportal.inventory.enrolment import MAX_INTERFACES
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.inventory.services import entity_save
-from nfvportal.inventory.validators import validate_addresses
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.desired_states import device_announce
+from nfvportal.portal.inventory.enrolment import MAX_INTERFACES
+from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.services import entity_save
+from nfvportal.portal.inventory.validators import validate_addresses
 
 logger = logging.getLogger(__name__)
 

@@ -16,11 +16,11 @@ from django.db.models import Q
 from prometheus_client import Counter
 
 from nfvportal.celery import app
-from nfvportal.desired import SPECS
-from nfvportal.health.heartbeats import waiting_counts
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.ownership import owned_rows, sample_claims_confirm
-from nfvportal.live.publish import followed_kinds
+from nfvportal.portal.fleet.ownership import owned_rows, sample_claims_confirm
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.runtime.health.heartbeats import waiting_counts
+from nfvportal.portal.web.live.publish import followed_kinds
 
 logger = logging.getLogger(__name__)
 Columns = Mapping[str, Sequence[Any]]

@@ -10,13 +10,17 @@ from django.db import connection, transaction
 from django.db.models import F, Q
 from django.utils import timezone
 
-from nfvportal.alarms.services import alarm_report
-from nfvportal.bulk_sql import rows_update
-from nfvportal.events.models import Event
-from nfvportal.events.services import event_moment, events_publish
-from nfvportal.events.words import severity_of
-from nfvportal.inventory.agent_messages import agents_tell
-from nfvportal.inventory.desired_states import (
+from nfvportal.common.wire import KERNEL_BOOT_ID
+from nfvportal.portal.alarms.services import alarm_report
+from nfvportal.portal.base.bulk_sql import rows_update
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import event_moment, events_publish
+from nfvportal.portal.events.words import severity_of
+from nfvportal.portal.fleet.ownership import event_problems, event_subject, rejection_record
+from nfvportal.portal.fleet.southbound.clocks import in_portal_time
+from nfvportal.portal.fleet.southbound.session import HEARTBEAT_S, SILENT_BEATS, GoOnline, Identity
+from nfvportal.portal.inventory.agent_messages import agents_tell
+from nfvportal.portal.inventory.desired_states import (
     LARGE_SPEC_BYTES,
     RoleState,
     desired_frames,
@@ -24,12 +28,8 @@ from nfvportal.inventory.desired_states import (
     devices_mark,
     held_roles_note,
 )
-from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
-from nfvportal.inventory.ownership import event_problems, event_subject, rejection_record
-from nfvportal.inventory.services import device_authenticate, token_hash
-from nfvportal.lib.wire import KERNEL_BOOT_ID
-from nfvportal.southbound.clocks import in_portal_time
-from nfvportal.southbound.session import HEARTBEAT_S, SILENT_BEATS, GoOnline, Identity
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
+from nfvportal.portal.inventory.services import device_authenticate, token_hash
 
 # The sweep only finds devices whose web process died. If its server vanished, an agent needs one beat more than the
 # session allows to notice, and then time to reach another server; it must not be reported offline meanwhile.

@@ -12,13 +12,13 @@ from typing import Final
 from django.db import connection, transaction
 from django.db.models import Max, Min
 
-from nfvportal.bulk_sql import try_lock
-from nfvportal.events.bulk_reactions import yields_to_storm
-from nfvportal.inventory.batching import BusyError
-from nfvportal.inventory.models import QueuedSummary
-from nfvportal.inventory.samples import samples_ingest
-from nfvportal.inventory.sessions import Delivery
-from nfvportal.southbound.clocks import in_portal_time
+from nfvportal.portal.base.bulk_sql import try_lock
+from nfvportal.portal.events.bulk_reactions import yields_to_storm
+from nfvportal.portal.fleet.batching import BusyError
+from nfvportal.portal.fleet.samples import samples_ingest
+from nfvportal.portal.fleet.sessions import Delivery
+from nfvportal.portal.fleet.southbound.clocks import in_portal_time
+from nfvportal.portal.inventory.models import QueuedSummary
 
 INBOX_MAX: Final = 20_000
 BATCH_SIZE: Final = 300

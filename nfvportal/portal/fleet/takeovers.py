@@ -6,15 +6,15 @@ from typing import Final
 
 from django.db.models import Q
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.desired import SPECS
-from nfvportal.inventory.answers import AnswerWord, answers_of
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import DesiredState, Device, DeviceStatus
-from nfvportal.inventory.standby import inheritance
-from nfvportal.jobs.each import for_each
 from nfvportal.plugins.manifest import TakeoverEffects
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.inventory.answers import AnswerWord, answers_of
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
+from nfvportal.portal.inventory.standby import inheritance
+from nfvportal.portal.jobs.each import for_each
 
 NOT_READY: Final = "inventory.standby_not_ready"
 _UNREADY_EFFECT: Final = "After a takeover, some of the site's settings would not apply."

@@ -5,17 +5,17 @@ from collections.abc import Sequence
 from celery import shared_task
 from django.db.models import Expression
 
-from nfvportal.events.bulk_reactions import is_storm
-from nfvportal.inventory.desired_states import devices_reconcile, marked_reconcile
-from nfvportal.inventory.device_alarms import device_alarms_sweep
-from nfvportal.inventory.models import Device, DeviceMark, QueuedSummary
-from nfvportal.inventory.portal_alarms import portal_alarms_check
-from nfvportal.inventory.samples import Batch, samples_ingest
-from nfvportal.inventory.sessions import devices_sweep
-from nfvportal.inventory.summaries import summaries_store
-from nfvportal.inventory.takeovers import standby_alarms_sweep
-from nfvportal.jobs.turns import next_turn
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.events.bulk_reactions import is_storm
+from nfvportal.portal.fleet.device_alarms import device_alarms_sweep
+from nfvportal.portal.fleet.portal_alarms import portal_alarms_check
+from nfvportal.portal.fleet.samples import Batch, samples_ingest
+from nfvportal.portal.fleet.sessions import devices_sweep
+from nfvportal.portal.fleet.summaries import summaries_store
+from nfvportal.portal.fleet.takeovers import standby_alarms_sweep
+from nfvportal.portal.inventory.desired_states import devices_reconcile, marked_reconcile
+from nfvportal.portal.inventory.models import Device, DeviceMark, QueuedSummary
+from nfvportal.portal.jobs.turns import next_turn
 
 # Less than the period of the sweep, which continues with the rest.
 RECONCILE_BUDGET_S = 1.5

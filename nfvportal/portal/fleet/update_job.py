@@ -7,13 +7,13 @@ from typing import Any, Final
 from django.db import transaction
 from django.db.models import QuerySet
 
-from nfvportal.inventory.agent_archive import agent_sha256
-from nfvportal.inventory.agent_messages import agent_tell
-from nfvportal.inventory.agent_signatures import current_signature
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.fleet.agent_archive import agent_sha256
+from nfvportal.portal.fleet.agent_signatures import current_signature
+from nfvportal.portal.inventory.agent_messages import agent_tell
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.jobs.runner import JobHandle
 
 # An agent first makes the new version's machine code, and goes back when that does not connect within two minutes.
 BACK_WITHIN_S: Final = 300.0

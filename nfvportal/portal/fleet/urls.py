@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.inventory import views
+from nfvportal.portal.fleet import views
 
 urlpatterns = [
     path("", views.index, name="devices"),

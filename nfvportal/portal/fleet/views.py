@@ -11,13 +11,16 @@ from django.shortcuts import get_object_or_404, render
 from django.utils.cache import add_never_cache_headers
 from django.views.decorators.http import require_http_methods, require_safe
 
-from nfvportal.accounts.access import Role, role_required, within_sites
 from nfvportal.agent.package_script import package_script
-from nfvportal.desired import SPECS
-from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
-from nfvportal.inventory.agent_signatures import current_signature, signing_keys
-from nfvportal.inventory.device_status import CONDITIONS, device_lines, role_lines, wires_of
-from nfvportal.inventory.enrolment import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required, within_sites
+from nfvportal.portal.fleet.agent_archive import agent_archive, agent_sha256
+from nfvportal.portal.fleet.agent_signatures import current_signature, signing_keys
+from nfvportal.portal.fleet.device_status import CONDITIONS, device_lines, role_lines, wires_of
+from nfvportal.portal.fleet.forms import DeviceForm
+from nfvportal.portal.fleet.update_job import outdated_agents
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.enrolment import (
     enrolment_commands,
     enrolment_find,
     enrolment_open,
@@ -25,16 +28,13 @@ from nfvportal.inventory.enrolment import (
     portal_url,
     unenrolled_devices,
 )
-from nfvportal.inventory.forms import DeviceForm
-from nfvportal.inventory.guided_form import guided_page
-from nfvportal.inventory.kernel_needs import capability_lines, kernel_warnings
-from nfvportal.inventory.models import Device, DeviceKind
-from nfvportal.inventory.selectors import device_list
-from nfvportal.inventory.standby import inheritance
-from nfvportal.inventory.update_job import outdated_agents
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.listing import Choice, Column, listing_of
-from nfvportal.rest.table_export import table_response
+from nfvportal.portal.inventory.guided_form import guided_page
+from nfvportal.portal.inventory.kernel_needs import capability_lines, kernel_warnings
+from nfvportal.portal.inventory.models import Device, DeviceKind
+from nfvportal.portal.inventory.selectors import device_list
+from nfvportal.portal.inventory.standby import inheritance
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
+from nfvportal.portal.web.rest.table_export import table_response
 
 LISTED: Final = ("pk", "name", "status", "kind", "roles", "site__name", "site__title")
 COLUMNS: Final = (

@@ -6,4 +6,4 @@ from django.apps import AppConfig
 class InterfacesConfig(AppConfig):
     """Queries and actions."""
 
-    name = "nfvportal.interfaces"
+    name = "nfvportal.portal.interfaces"

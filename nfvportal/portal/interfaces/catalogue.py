@@ -6,11 +6,11 @@ from typing import TypeVar
 
 from django.core.exceptions import PermissionDenied
 
-from nfvportal.accounts.access import has_role
-from nfvportal.interfaces.contract import Caller, NotProvidedError
 from nfvportal.plugins import Action, EventType, Query
 from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import has_role
+from nfvportal.portal.interfaces.contract import Caller, NotProvidedError
 
 T = TypeVar("T")
 

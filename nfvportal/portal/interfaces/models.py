@@ -4,8 +4,8 @@ from typing import Any
 
 from django.db import models
 
-from nfvportal.accounts.sealing import without_secrets
-from nfvportal.inputs.nested import value_text
+from nfvportal.common.inputs.nested import value_text
+from nfvportal.portal.accounts.sealing import without_secrets
 
 
 class ActionRun(models.Model):

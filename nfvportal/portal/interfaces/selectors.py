@@ -4,13 +4,13 @@ from typing import Any
 
 from django.db.models import QuerySet
 
-from nfvportal.accounts.access import AnyUser, sites_of
-from nfvportal.interfaces.catalogue import denial
-from nfvportal.interfaces.contract import Caller
-from nfvportal.interfaces.models import ActionRun
 from nfvportal.plugins import Action, Query
 from nfvportal.plugins.registry import registry
 from nfvportal.plugins.schema import json_schema
+from nfvportal.portal.accounts.access import AnyUser, sites_of
+from nfvportal.portal.interfaces.catalogue import denial
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.models import ActionRun
 
 
 def interfaces_data(caller: Caller) -> dict[str, Any]:

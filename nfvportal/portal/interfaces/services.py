@@ -11,15 +11,15 @@ from typing import Any
 from django.db import transaction
 from django.utils import timezone
 
-from nfvportal.audit.journal import journal
-from nfvportal.audit.services import audit_record
-from nfvportal.interfaces.catalogue import action_named, check_permission, query_named
-from nfvportal.interfaces.contract import ActionResult, Caller, StateConflictError
-from nfvportal.interfaces.models import ActionRun
-from nfvportal.lib.checks import text_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.live.publish import publish
+from nfvportal.common.checks import text_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.schema import checked_fields
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.interfaces.catalogue import action_named, check_permission, query_named
+from nfvportal.portal.interfaces.contract import ActionResult, Caller, StateConflictError
+from nfvportal.portal.interfaces.models import ActionRun
+from nfvportal.portal.web.live.publish import publish
 
 
 def query_run(name: str, arguments: Mapping[str, Any], caller: Caller) -> dict[str, Any]:

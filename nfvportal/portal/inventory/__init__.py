@@ -1,1 +1,1 @@
-"""Sites, devices, interfaces and links: the only tables that the apps share."""
+"""Sites, devices, interfaces and links, which all apps share, and the desired states that follow from them."""

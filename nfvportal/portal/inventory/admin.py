@@ -10,14 +10,19 @@ from django.db.models import JSONField, QuerySet
 from django.http import HttpRequest
 from django.utils.html import format_html
 
-from nfvportal.accounts.read_only import ReadOnlyAdmin
-from nfvportal.accounts.sealing import without_secrets
-from nfvportal.inputs.values import parse_mac
-from nfvportal.inventory import services
-from nfvportal.inventory.kernel_needs import KernelWarningForm, kernel_warnings
-from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, Interface, Link, Site
-from nfvportal.inventory.table_admin import EXPORT_ACTIONS, TableAdmin, TypedFieldsAdmin, WordsField
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_mac
+from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.accounts.sealing import without_secrets
+from nfvportal.portal.inventory import services
+from nfvportal.portal.inventory.kernel_needs import KernelWarningForm, kernel_warnings
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus, Interface, Link, Site
+from nfvportal.portal.inventory.tables.table_admin import (
+    EXPORT_ACTIONS,
+    TableAdmin,
+    TypedFieldsAdmin,
+    WordsField,
+)
 
 STATUS_SYMBOLS = {"online": "●", "offline": "✕", "unknown": "○"}
 MAX_FILTER_CHOICES = 100

@@ -12,9 +12,9 @@ from asgiref.sync import async_to_sync
 from channels.layers import get_channel_layer
 from django.conf import settings
 
-from nfvportal.health.heartbeats import valkey
-from nfvportal.inventory.models import Device, DeviceStatus
-from nfvportal.lib.wire import RUN_TOOL, Frame
+from nfvportal.common.wire import RUN_TOOL, Frame
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.runtime.health.heartbeats import valkey
 
 logger = logging.getLogger(__name__)
 ANSWER_WITHIN_S: Final = 10

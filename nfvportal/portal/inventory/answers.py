@@ -6,8 +6,8 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from nfvportal.inventory.models import DesiredState, DeviceMark, DeviceStatus
-from nfvportal.lib import wire
+from nfvportal.common import wire
+from nfvportal.portal.inventory.models import DesiredState, DeviceMark, DeviceStatus
 
 
 class AnswerWord(StrEnum):

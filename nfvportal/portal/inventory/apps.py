@@ -6,6 +6,6 @@ from django.apps import AppConfig
 class InventoryConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.inventory"
+    name = "nfvportal.portal.inventory"
     label = "inventory"
     verbose_name = "Inventory"

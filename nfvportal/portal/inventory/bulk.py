@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 from django.db import connection, transaction
 
-from nfvportal.audit.journal import journal
+from nfvportal.portal.audit.journal import journal
 
 Item = TypeVar("Item")
 # Smaller tables are fast with any query plan.

@@ -1,6 +1,6 @@
 """A device's desired state in a role is a function of the database; ``AgentRole`` in the app's manifest names it.
 
-``nfvportal/inventory/desired_states.py`` computes, compares, stores and sends desired states.
+``nfvportal/portal/inventory/desired_states.py`` computes, compares, stores and sends desired states.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -20,18 +20,18 @@ from django.db import connection, transaction
 from django.db.models import Prefetch
 from django.utils import timezone
 
-from nfvportal.audit.journal import current_recorder
-from nfvportal.bulk_sql import rows_update, try_lock, unlock
 from nfvportal.celery import app
-from nfvportal.desired import SPECS, Spec, specs_of
-from nfvportal.events.bulk_reactions import yields_to_storm
-from nfvportal.inventory.agent_messages import agent_tell, agents_tell
-from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus
-from nfvportal.inventory.standby import inheritance, role_spec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.parts import MAX_SPEC_BYTES, spec_text
-from nfvportal.live.publish import publish
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.parts import MAX_SPEC_BYTES, spec_text
+from nfvportal.portal.audit.journal import current_recorder
+from nfvportal.portal.base.bulk_sql import rows_update, try_lock, unlock
+from nfvportal.portal.events.bulk_reactions import yields_to_storm
+from nfvportal.portal.inventory.agent_messages import agent_tell, agents_tell
+from nfvportal.portal.inventory.bulk import defer
+from nfvportal.portal.inventory.desired import SPECS, Spec, specs_of
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus
+from nfvportal.portal.inventory.standby import inheritance, role_spec
+from nfvportal.portal.web.live.publish import publish
 
 logger = logging.getLogger(__name__)
 _LOCK: Final = 0x6E6676  # "nfv": one computation per device at a time

@@ -12,9 +12,9 @@ from django.db.models import Q, QuerySet
 from django.http import HttpRequest
 from django.utils import timezone
 
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.models import Device, Interface, Link
-from nfvportal.inventory.services import Actor, device_token_rotate, entity_save, token_hash
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.models import Device, Interface, Link
+from nfvportal.portal.inventory.services import Actor, device_token_rotate, entity_save, token_hash
 
 CODE_LIFE: Final = timedelta(hours=24)
 MAX_INTERFACES: Final = 256

@@ -8,16 +8,16 @@ from django import forms
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
-from nfvportal.accounts.drafts import page_form
-from nfvportal.audit.journal import journal
-from nfvportal.inventory.enrolment import enrolment_open, join_line, portal_url
-from nfvportal.inventory.kernel_needs import KernelWarningForm, kernel_warnings
-from nfvportal.inventory.models import Device, DeviceKind, Interface, Site
-from nfvportal.inventory.services import Actor, Entity, entity_save
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.form_layout import PageForm
-from nfvportal.pages.form_layout import Step as Step
-from nfvportal.pages.widgets import SuggestingInput
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.drafts import page_form
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.inventory.enrolment import enrolment_open, join_line, portal_url
+from nfvportal.portal.inventory.kernel_needs import KernelWarningForm, kernel_warnings
+from nfvportal.portal.inventory.models import Device, DeviceKind, Interface, Site
+from nfvportal.portal.inventory.services import Actor, Entity, entity_save
+from nfvportal.portal.web.pages.form_layout import PageForm
+from nfvportal.portal.web.pages.form_layout import Step as Step
+from nfvportal.portal.web.pages.widgets import SuggestingInput
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,11 +12,11 @@ from django.db import transaction
 from django.utils.html import format_html
 from django.utils.text import capfirst
 
-from nfvportal.inventory.desired_states import device_announce
-from nfvportal.inventory.models import Device
-from nfvportal.lib import wire
-from nfvportal.linux.capabilities import CAPABILITIES
+from nfvportal.common import wire
+from nfvportal.datapath.linux.capabilities import CAPABILITIES
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.desired_states import device_announce
+from nfvportal.portal.inventory.models import Device
 
 ACCEPTED: Final = "accept_kernel_warnings"
 

@@ -7,9 +7,9 @@ from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 from django.db.models.functions import Now
 
-from nfvportal.accounts.fields import SealedJSONField
-from nfvportal.desired import SPECS
-from nfvportal.inventory.validators import (
+from nfvportal.portal.accounts.fields import SealedJSONField
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.validators import (
     validate_addresses,
     validate_interface_name,
     validate_mac,
@@ -295,7 +295,7 @@ class Link(models.Model):
 class DesiredState(models.Model):
     """What a role of a device should make true, and how far the device says it is.
 
-    Written by ``desired_states.device_reconcile`` alone, from the table ``nfvportal/desired.py``. ``revision`` grows
+    Written by ``desired_states.device_reconcile`` alone, from the table ``inventory/desired.py``. ``revision`` grows
     with every change of ``spec``; the agent reports the revision it applied. Without a spec the role is withdrawn: the
     row stays, so that an agent that comes back late still hears of it. ``problem`` says why the newest spec could not
     be computed; the one before stays in force.

@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from pkgutil import resolve_name
 
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.ports import PortUse
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.models import Device
 
 
 def port_conflict(device: Device, wanted: Iterable[PortUse], *, app: str) -> PortUse | None:

@@ -6,11 +6,11 @@ from pkgutil import resolve_name
 from django.db import transaction
 from django.db.models import Q
 
-from nfvportal.inventory import services
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind, SeedRecord, Site
 from nfvportal.lab.topology import DEMO, Node, NodeKind, Topology, load_topology, topology_parts
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory import services
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind, SeedRecord, Site
 
 SITES = {
     "branch": "Branch office",

@@ -6,8 +6,8 @@ from typing import Any
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db.models import Q, QuerySet
 
-from nfvportal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, Site
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, Site
 
 
 def site_list() -> QuerySet[Site]:

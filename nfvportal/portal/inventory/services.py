@@ -14,14 +14,17 @@ from django.db import IntegrityError, models, transaction
 from django.db.models import ProtectedError, Q
 from django.utils import timezone
 
-from nfvportal.alarms.services import alarms_clear_where
-from nfvportal.audit.journal import journal, recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.desired import SPECS
-from nfvportal.inventory.agent_messages import agent_tell
-from nfvportal.inventory.bulk import defer
-from nfvportal.inventory.desired_states import device_announce, devices_mark
-from nfvportal.inventory.models import (
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.plugins import PortUse
+from nfvportal.portal.alarms.services import alarms_clear_where
+from nfvportal.portal.audit.journal import journal, recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.agent_messages import agent_tell
+from nfvportal.portal.inventory.bulk import defer
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.desired_states import device_announce, devices_mark
+from nfvportal.portal.inventory.models import (
     DesiredState,
     Device,
     DeviceStatus,
@@ -31,10 +34,7 @@ from nfvportal.inventory.models import (
     LinkKind,
     Site,
 )
-from nfvportal.inventory.ports import ports_check
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plugins import PortUse
+from nfvportal.portal.inventory.ports import ports_check
 
 TOKEN_PREFIX = "nfv_dev_"  # noqa: S105  names the kind of a token, is none
 UNINSTALL_COMMAND = "sudo nfvportal-agent uninstall"

@@ -6,8 +6,8 @@ from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pkgutil import resolve_name
 from typing import NamedTuple
 
-from nfvportal.inventory.models import Device, Interface
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.models import Device, Interface
 
 
 class Location(NamedTuple):

@@ -11,16 +11,16 @@ from django.db import IntegrityError, OperationalError, models
 from django.db.models import Q, QuerySet
 from psycopg2.errorcodes import DEADLOCK_DETECTED, FOREIGN_KEY_VIOLATION
 
-from nfvportal.accounts.access import AnyUser
-from nfvportal.accounts.users import user_list, user_save
-from nfvportal.audit.services import audit_record
-from nfvportal.desired import SPECS
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.bulk import bulk_changes
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.inventory.services import entity_delete
 from nfvportal.plugins import Blocker, Consequence, Deletion, RemovalStep
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.accounts.users import user_list, user_save
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.bulk import bulk_changes
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.services import entity_delete
 
 ATTEMPTS: Final = 3
 USERS_NAMED: Final = 5

@@ -10,10 +10,10 @@ from pkgutil import resolve_name
 
 from django.db.models import Case, F, QuerySet, When
 
-from nfvportal.desired import SPECS, Spec, spec_function
-from nfvportal.inventory.answers import Answer, answers_of
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.answers import Answer, answers_of
+from nfvportal.portal.inventory.desired import SPECS, Spec, spec_function
+from nfvportal.portal.inventory.models import Device
 
 
 def inheritance(standby: Device) -> tuple[list[str], dict[str, str]]:

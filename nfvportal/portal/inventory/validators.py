@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from django.core.exceptions import ValidationError
 
-from nfvportal.desired import SPECS
+from nfvportal.portal.inventory.desired import SPECS
 
 MAX_ADDRESSES = 64
 MAX_TAGS = 32

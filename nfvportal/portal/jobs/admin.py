@@ -2,8 +2,8 @@
 
 from django.contrib import admin
 
-from nfvportal.accounts.read_only import ReadOnlyAdmin
-from nfvportal.jobs.models import Job
+from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.jobs.models import Job
 
 
 @admin.register(Job)

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class JobsConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.jobs"
+    name = "nfvportal.portal.jobs"
     label = "jobs"

@@ -15,9 +15,9 @@ from django.db.models import DateTimeField
 from django.db.models.expressions import RawSQL
 from django.utils import timezone
 
-from nfvportal.jobs.each import failure_alarms
 from nfvportal.plugins import Periodic
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.jobs.each import failure_alarms
 
 logger = logging.getLogger(__name__)
 

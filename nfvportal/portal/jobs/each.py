@@ -7,8 +7,8 @@ from typing import Final, TypeVar
 from django.db.models import QuerySet
 from prometheus_client import Counter
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 
 logger = logging.getLogger(__name__)
 FAILED = Counter("nfvportal_rows_failed", "Objects that a periodic task failed to process", ["task"])

@@ -8,9 +8,9 @@ from django.core.management import call_command
 from django.db.models import Count, QuerySet
 from django.utils import timezone
 
-from nfvportal.jobs.each import for_each
 from nfvportal.plugins import Retention
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.jobs.each import for_each
 
 DELETE_BATCH: Final = 5_000
 RETENTION = registry().retention

@@ -9,10 +9,10 @@ from typing import Any, Protocol, cast
 
 from django.db import connection
 
-from nfvportal.jobs import services
-from nfvportal.jobs.kinds import JOB_KINDS
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.jobs import services
+from nfvportal.portal.jobs.kinds import JOB_KINDS
+from nfvportal.portal.jobs.models import Job, JobState
 
 logger = logging.getLogger(__name__)
 HEARTBEAT_S = 4.0

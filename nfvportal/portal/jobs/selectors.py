@@ -6,8 +6,8 @@ from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db.models import QuerySet
 from django.http import Http404
 
-from nfvportal.jobs.kinds import JOB_KINDS
-from nfvportal.jobs.models import Job
+from nfvportal.portal.jobs.kinds import JOB_KINDS
+from nfvportal.portal.jobs.models import Job
 
 SNAPSHOT_JOBS = 50
 SHOWN_PARAM_LENGTH = 200

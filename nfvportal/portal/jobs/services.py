@@ -9,14 +9,14 @@ from django.db import transaction
 from django.db.models import Q, QuerySet
 from django.utils import timezone
 
-from nfvportal.audit.services import audit_record
 from nfvportal.celery import app
-from nfvportal.jobs.each import for_each
-from nfvportal.jobs.kinds import JOB_KINDS
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.selectors import job_data
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.live.publish import publish
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.jobs.kinds import JOB_KINDS
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.selectors import job_data
+from nfvportal.portal.web.live.publish import publish
 
 HEARTBEAT_TIMEOUT = timedelta(seconds=15)
 ENQUEUE_TIMEOUT = timedelta(seconds=10)

@@ -7,8 +7,8 @@ from typing import Final, TypeVar
 
 from django import forms
 
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.jobs.runner import JobHandle
 
 T = TypeVar("T")
 STAGE_SIZE: Final = 5

@@ -3,11 +3,11 @@
 from celery import shared_task
 from django.db.models import Expression
 
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.retention import tables_retain
-from nfvportal.jobs.runner import run_job
-from nfvportal.jobs.services import jobs_sweep
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.retention import tables_retain
+from nfvportal.portal.jobs.runner import run_job
+from nfvportal.portal.jobs.services import jobs_sweep
 
 
 @shared_task(name="jobs.run")

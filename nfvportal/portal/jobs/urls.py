@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.jobs import views
+from nfvportal.portal.jobs import views
 
 urlpatterns = [
     path("", views.index, name="jobs"),

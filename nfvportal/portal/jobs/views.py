@@ -6,12 +6,12 @@ from django.db.models import Case, F, Value, When
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
-from nfvportal.accounts.access import Role, has_role, role_required
-from nfvportal.jobs.kinds import JOB_KINDS
-from nfvportal.jobs.models import JobState
-from nfvportal.jobs.selectors import job_data, job_list
-from nfvportal.pages.durations import duration_text
-from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.portal.accounts.access import Role, has_role, role_required
+from nfvportal.portal.jobs.kinds import JOB_KINDS
+from nfvportal.portal.jobs.models import JobState
+from nfvportal.portal.jobs.selectors import job_data, job_list
+from nfvportal.portal.web.pages.durations import duration_text
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 COLUMNS = (
     Column("Job", "job", "title"),

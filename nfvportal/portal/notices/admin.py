@@ -6,12 +6,12 @@ from django import forms
 from django.contrib import admin, messages
 from django.http import HttpRequest, HttpResponse
 
-from nfvportal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
-from nfvportal.inventory.table_admin import AS_WORDS
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices import services
-from nfvportal.notices.models import Notice, Recipient
-from nfvportal.notices.selectors import notice_state, notice_wait
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
+from nfvportal.portal.inventory.tables.table_admin import AS_WORDS
+from nfvportal.portal.notices import services
+from nfvportal.portal.notices.models import Notice, Recipient
+from nfvportal.portal.notices.selectors import notice_state, notice_wait
 
 ADDRESS_HELP = (
     "E-mail: mailtos://USER:PASSWORD@mail.example.net?to=noc@example.net. Chat, pager or SMS: an Apprise URL "

@@ -1,6 +1,7 @@
 """Hands one message to Apprise in a process of its own, which can be ended whatever the other end does.
 
-Run as ``python -m nfvportal.notices.apprise_child``. On standard input: ``{"address": ..., "title": ..., "text": ...,
+Run as ``python -m nfvportal.portal.notices.apprise_child``.
+On standard input: ``{"address": ..., "title": ..., "text": ...,
 "type": ..., "key": ...}``; without a title nothing is sent, and ``key`` names the alert at a pager. On standard output:
 ``{"service": ..., "shown": ..., "error": ...}``; ``service`` is empty for an address that Apprise does not know.
 """
@@ -12,8 +13,8 @@ from typing import Final
 
 from apprise import Apprise, AppriseAsset, NotifyBase, NotifyFormat, NotifyType, OverflowMode
 
-from nfvportal.notices.markup import as_plain_text, plugin_of
-from nfvportal.notices.pagers import alert_close, alert_select, closes_by_alias
+from nfvportal.portal.notices.markup import as_plain_text, plugin_of
+from nfvportal.portal.notices.pagers import alert_close, alert_select, closes_by_alias
 
 REASON: Final = "Socket Exception: "  # Apprise says the most useful thing of mail at the level of debugging
 # These reject a long message, and escapes add length. When Apprise splits one, it cuts a long title short.

@@ -22,11 +22,11 @@ from django.db import transaction
 from django.db.models import Q
 from django.utils import timezone
 
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm, Incident
-from nfvportal.inventory.models import Site
-from nfvportal.notices.models import Notice, Recipient, Severity, Silence, What, is_among
-from nfvportal.notices.words import Places, felt_by, moment, sentence_of, severity_of, text_of
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Notice, Recipient, Severity, Silence, What, is_among
+from nfvportal.portal.notices.words import Places, felt_by, moment, sentence_of, severity_of, text_of
 
 GROWS_EVERY: Final = timedelta(minutes=5)
 LOOKED_BACK: Final = timedelta(days=1)

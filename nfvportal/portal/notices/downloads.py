@@ -10,8 +10,8 @@ from urllib.request import getproxies, proxy_bypass
 
 from django.conf import settings
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices.webhooks import Proxy, checked_connection, is_external, webhook_check
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.notices.webhooks import Proxy, checked_connection, is_external, webhook_check
 
 WITHIN_S: Final = 600.0
 REDIRECTS_MAX: Final = 5

@@ -13,14 +13,14 @@ from django.db import models
 from django.db.models.functions import Now
 from django.utils import timezone
 
-from nfvportal.accounts.fields import SealedJSONField
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm, Incident
-from nfvportal.inventory.models import Site
-from nfvportal.inventory.validators import validate_name
-from nfvportal.notices.recurrence import PERIODS, REPEATS, occurrences, recurrence_text
 from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.fields import SealedJSONField
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.validators import validate_name
+from nfvportal.portal.notices.recurrence import PERIODS, REPEATS, occurrences, recurrence_text
 
 MAX_DELAY_S = 86_400
 KINDS_HELP = "Apps or alarm kinds, e.g. inventory or inventory.device_twice. Empty: all."

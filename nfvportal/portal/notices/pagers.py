@@ -12,7 +12,7 @@ from apprise import OverflowMode
 from apprise.plugins.jira import JIRA_API_LOOKUP
 from apprise.plugins.opsgenie import OPSGENIE_API_LOOKUP
 
-from nfvportal.notices.markup import plugin_of
+from nfvportal.portal.notices.markup import plugin_of
 
 # Apprise's plugin -> its attribute for the key, its action that opens an alert, and the one that resolves it.
 PAGERS: Final = {

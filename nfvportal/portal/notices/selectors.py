@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 from prometheus_client.core import GaugeMetricFamily, Metric
 
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.selectors import alarm_list
-from nfvportal.inventory.models import Site
-from nfvportal.notices.models import Notice
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.selectors import alarm_list
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Notice
 
 LOOKS_EVERY_S = 0.2
 

@@ -13,15 +13,15 @@ from django.core.exceptions import ValidationError
 from django.db import models, transaction
 from django.utils import timezone
 
-from nfvportal.accounts.access import sites_of
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
 from nfvportal.celery import app
-from nfvportal.inventory.models import Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices.models import Notice, Recipient, Silence, What
-from nfvportal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import sites_of
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Notice, Recipient, Silence, What
+from nfvportal.portal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
 
 WEBHOOK: Final = "signed webhook"
 SECRET_LENGTH_MIN: Final = 16
@@ -226,7 +226,7 @@ def _apprise(**asked: str) -> dict[str, str]:
     nothing = {"service": "", "shown": ""}
     try:
         done = subprocess.run(
-            [sys.executable, "-m", "nfvportal.notices.apprise_child"],
+            [sys.executable, "-m", "nfvportal.portal.notices.apprise_child"],
             input=json.dumps(asked),
             capture_output=True,
             text=True,

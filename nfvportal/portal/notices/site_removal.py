@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from functools import partial
 
-from nfvportal.inventory.models import Site
-from nfvportal.notices.models import Recipient, Silence
-from nfvportal.notices.services import entity_delete
 from nfvportal.plugins import Blocker, Consequence, Deletion, RemovalStep
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Recipient, Silence
+from nfvportal.portal.notices.services import entity_delete
 
 
 def removal_steps(site: Site) -> Iterator[RemovalStep]:

@@ -5,13 +5,13 @@ import threading
 from celery import shared_task
 from django.db.models import Exists, Expression, Q
 
-from nfvportal.alarms.models import Alarm, Incident
-from nfvportal.bulk_sql import try_lock
-from nfvportal.notices.decisions import LOOKED_BACK, notices_write
-from nfvportal.notices.models import Notice, Recipient
-from nfvportal.notices.services import notice_send, notices_dispatch
-from nfvportal.workers.queues import SENDING_THREADS
-from nfvportal.workers.work import Work
+from nfvportal.plugins.queues import SENDING_THREADS
+from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.base.bulk_sql import try_lock
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.notices.decisions import LOOKED_BACK, notices_write
+from nfvportal.portal.notices.models import Notice, Recipient
+from nfvportal.portal.notices.services import notice_send, notices_dispatch
 
 _sending = threading.BoundedSemaphore(SENDING_THREADS)
 

@@ -24,7 +24,7 @@ from urllib.parse import SplitResult, urlsplit
 from django.conf import settings
 from django.utils import timezone
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.tls import client_context
 
 TAKEN_WITHIN_S: Final = 10.0

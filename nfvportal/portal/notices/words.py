@@ -7,8 +7,8 @@ from datetime import datetime
 from django.conf import settings
 from django.utils.text import capfirst
 
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm
 
 NAMES_SHOWN = 8
 ALARMS_SHOWN = 10

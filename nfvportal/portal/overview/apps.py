@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class OverviewConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.overview"
+    name = "nfvportal.portal.overview"
     label = "overview"

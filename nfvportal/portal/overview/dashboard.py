@@ -9,22 +9,22 @@ from django.template.defaultfilters import pluralize
 from django.utils import timezone
 from django.utils.text import capfirst
 
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import alarm_list, alarm_spans
-from nfvportal.audit.models import AuditEntry
-from nfvportal.health.selectors import PartData, part_health
-from nfvportal.inventory.models import Site
-from nfvportal.lib.time_axis import SHORTEST, on_axis
-from nfvportal.notices.words import names_line, shared_causes
-from nfvportal.overview.past import moments, together
-from nfvportal.overview.problems import incidents, problem_of
-from nfvportal.overview.shared_result import SharedResult
-from nfvportal.overview.site_status import SiteStatus, site_statuses, sites_summary, state_counts
-from nfvportal.overview.tiles import AppTile, app_tiles
-from nfvportal.overview.topology import topology_of
+from nfvportal.common.time_axis import SHORTEST, on_axis
 from nfvportal.plugins import State
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import alarm_list, alarm_spans
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.words import names_line, shared_causes
+from nfvportal.portal.overview.past import moments, together
+from nfvportal.portal.overview.problems import incidents, problem_of
+from nfvportal.portal.overview.shared_result import SharedResult
+from nfvportal.portal.overview.site_status import SiteStatus, site_statuses, sites_summary, state_counts
+from nfvportal.portal.overview.tiles import AppTile, app_tiles
+from nfvportal.portal.overview.topology import topology_of
+from nfvportal.portal.runtime.health.selectors import PartData, part_health
 
 PAST: Final = timedelta(days=1)
 PROBLEMS_SHOWN: Final = 20

@@ -7,12 +7,12 @@ from typing import Any, NamedTuple
 from django import forms
 from django.db.models import Q, QuerySet
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event, Severity
-from nfvportal.events.selectors import event_list
-from nfvportal.events.words import EVENT_TYPES, event_sentence
-from nfvportal.inventory.models import Device, Site
-from nfvportal.pages.widgets import MomentField
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event, Severity
+from nfvportal.portal.events.selectors import event_list
+from nfvportal.portal.events.words import EVENT_TYPES, event_sentence
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.web.pages.widgets import MomentField
 
 TITLES = sorted((known.title, name) for name, known in EVENT_TYPES.items())
 

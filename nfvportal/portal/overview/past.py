@@ -9,12 +9,12 @@ from django.db.models import Max, Min
 from django.db.models.functions import Extract, Floor
 from django.utils import timezone
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.events.models import Event
-from nfvportal.events.words import EVENT_TYPES, event_title
-from nfvportal.lib.time_axis import Span
-from nfvportal.notices.models import Silence
-from nfvportal.notices.words import names_line
+from nfvportal.common.time_axis import Span
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.words import EVENT_TYPES, event_title
+from nfvportal.portal.notices.models import Silence
+from nfvportal.portal.notices.words import names_line
 
 # Events that raise no alarm, or not at once: type -> colour.
 MOMENTS: Final = {name: known.timeline for name, known in EVENT_TYPES.items() if known.timeline}

@@ -8,10 +8,10 @@ from typing import Final, NamedTuple
 
 from django.urls import reverse
 
-from nfvportal.alarms.api.serializers import BULK_MAX
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import AlarmData, alarm_data
-from nfvportal.notices.words import sentence_of
+from nfvportal.portal.alarms.api.serializers import BULK_MAX
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import AlarmData, alarm_data
+from nfvportal.portal.notices.words import sentence_of
 
 ALARMS_LISTED: Final = 10
 

@@ -9,16 +9,16 @@ from django.db.models import F, Q
 from django.db.models.functions import Length
 from django.urls import reverse
 
-from nfvportal.accounts.access import AnyUser, sites_of, within_sites
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.selectors import alarm_data, alarm_list
-from nfvportal.inputs.notations import canonical_address
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.manual.pages import manual_search
-from nfvportal.overview.contributions import contribution, expect
-from nfvportal.overview.site_page import link_url
+from nfvportal.common.inputs.notations import canonical_address
 from nfvportal.plugins import SearchHit
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser, sites_of, within_sites
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.selectors import alarm_data, alarm_list
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.overview.contributions import contribution, expect
+from nfvportal.portal.overview.site_page import link_url
+from nfvportal.portal.web.manual.pages import manual_search
 
 HITS_SHOWN: Final = 8
 HITS_SHOWN_ALONE: Final = 100

@@ -8,9 +8,9 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
-from nfvportal.overview.search import search_all
-from nfvportal.pages.listing import MAX_FIND_CHARS
-from nfvportal.rest.strict import check_filters, text_filter
+from nfvportal.portal.overview.search import search_all
+from nfvportal.portal.web.pages.listing import MAX_FIND_CHARS
+from nfvportal.portal.web.rest.strict import check_filters, text_filter
 
 
 class SearchView(APIView):

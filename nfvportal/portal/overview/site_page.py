@@ -10,19 +10,19 @@ from django.db.models import Q
 from django.http import HttpRequest
 from django.utils import timezone
 
-from nfvportal.accounts.access import AnyUser, Role, has_role, sites_of, within_sites
-from nfvportal.alarms.selectors import open_alarms
-from nfvportal.changes.selectors import change_lines, change_list, record_list
-from nfvportal.config.section import object_url
-from nfvportal.inventory.device_status import device_lines
-from nfvportal.inventory.models import Interface, Link, Site
-from nfvportal.overview.contributions import contribution, expect
-from nfvportal.overview.event_log import event_log, event_rows
-from nfvportal.overview.problems import problem_of
-from nfvportal.overview.site_status import site_statuses
-from nfvportal.pages.listing import Column, listing_of
 from nfvportal.plugins import Cell, SitePanel, SiteSection, SiteTab
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role, sites_of, within_sites
+from nfvportal.portal.alarms.selectors import open_alarms
+from nfvportal.portal.config.changes.selectors import change_lines, change_list, record_list
+from nfvportal.portal.config.section import object_url
+from nfvportal.portal.fleet.device_status import device_lines
+from nfvportal.portal.inventory.models import Interface, Link, Site
+from nfvportal.portal.overview.contributions import contribution, expect
+from nfvportal.portal.overview.event_log import event_log, event_rows
+from nfvportal.portal.overview.problems import problem_of
+from nfvportal.portal.overview.site_status import site_statuses
+from nfvportal.portal.web.pages.listing import Column, listing_of
 
 ROWS_SHOWN: Final = 20
 CHANGES_SHOWN: Final = 10

@@ -6,13 +6,13 @@ from django import forms
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Site
-from nfvportal.inventory.services import UNINSTALL_COMMAND
-from nfvportal.inventory.site_removal import site_removal_plan, site_remove
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.entity_tags import entity_tag
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.services import UNINSTALL_COMMAND
+from nfvportal.portal.inventory.site_removal import site_removal_plan, site_remove
+from nfvportal.portal.web.rest.entity_tags import entity_tag
 
 
 class RemovalForm(forms.Form):

@@ -7,11 +7,11 @@ from typing import Final, NamedTuple
 
 from django.db.models import Exists, F, OuterRef, Q, QuerySet
 
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.models import DesiredState, Device, DeviceStatus, Site
-from nfvportal.notices.words import names_line
 from nfvportal.plugins import State
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus, Site
+from nfvportal.portal.notices.words import names_line
 
 # TABLE: state of a site -> its badge. Worst first.
 BADGES: Final[dict[str, State]] = {

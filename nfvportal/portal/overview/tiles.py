@@ -7,9 +7,9 @@ from math import isfinite
 from statistics import median
 from typing import Final
 
-from nfvportal.overview.contributions import contribution, expect
 from nfvportal.plugins import AppManifest, Chart, Tile
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.overview.contributions import contribution, expect
 
 SIZE: Final = 100  # width and height of a chart's viewBox
 HEADROOM: Final = 1.15

@@ -10,15 +10,15 @@ from django.db.models import Q
 from django.template.defaultfilters import pluralize
 from django.urls import reverse
 
-from nfvportal.accounts.access import AnyUser, sites_of, within_sites
-from nfvportal.alarms.selectors import alarm_data, alarm_list, alarm_spans
-from nfvportal.changes.selectors import change_lines, change_list, record_list
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Site
-from nfvportal.notices.models import Silence
-from nfvportal.overview.contributions import contribution, expect
 from nfvportal.plugins import Finding, Mark, Period, SiteHistory, Track
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser, sites_of, within_sites
+from nfvportal.portal.alarms.selectors import alarm_data, alarm_list, alarm_spans
+from nfvportal.portal.config.changes.selectors import change_lines, change_list, record_list
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Silence
+from nfvportal.portal.overview.contributions import contribution, expect
 
 MAX_MARKS, MAX_FINDINGS, MAX_OF_KIND = 300, 60, 100
 # A change counts as just before a finding. Findings begin at full minutes, so it may also lie in their first one.

@@ -12,12 +12,12 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
-from nfvportal.accounts.access import AnyUser, Role, role_required, within_sites
-from nfvportal.inventory.models import Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.overview.timeline import site_timeline
-from nfvportal.pages.time_range import DEFAULT, PARAMETERS, PRESETS, period_of
-from nfvportal.rest.strict import check_filters
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import AnyUser, Role, role_required, within_sites
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.overview.timeline import site_timeline
+from nfvportal.portal.web.pages.time_range import DEFAULT, PARAMETERS, PRESETS, period_of
+from nfvportal.portal.web.rest.strict import check_filters
 
 MAX_ADDRESSES: Final = 16
 _TIME: Final = "Unix time, or ISO 8601 in UTC"

@@ -5,13 +5,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from nfvportal.inventory.models import Device, Interface, Link
-from nfvportal.overview.contributions import contribution, expect
-from nfvportal.overview.map_layout import geographic_layout, schematic_layout
-from nfvportal.overview.site_page import link_url
-from nfvportal.overview.site_status import BADGES, SiteStatus
 from nfvportal.plugins import MapLink
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.models import Device, Interface, Link
+from nfvportal.portal.overview.contributions import contribution, expect
+from nfvportal.portal.overview.map_layout import geographic_layout, schematic_layout
+from nfvportal.portal.overview.site_page import link_url
+from nfvportal.portal.overview.site_status import BADGES, SiteStatus
 
 LINK_STATES: Final = frozenset(BADGES.values())
 FEW_SITES: Final = 12  # a schematic of so few has space for the name of every link

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.overview import site_removal, timeline_views, views
+from nfvportal.portal.overview import site_removal, timeline_views, views
 
 urlpatterns = [
     path("", views.index, name="overview"),

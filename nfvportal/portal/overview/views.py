@@ -7,18 +7,18 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.views.decorators.gzip import gzip_page
 from rest_framework.request import Request
 
-from nfvportal.accounts.access import Role, role_required, within_sites
-from nfvportal.alarms.selectors import open_alarms
-from nfvportal.changes.pages import object_page
-from nfvportal.inventory.models import Device, Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.overview.dashboard import dashboard
-from nfvportal.overview.event_log import EventForm, event_log, event_rows
-from nfvportal.overview.search import search_all
-from nfvportal.overview.site_page import site_page
-from nfvportal.overview.site_status import BADGES, RANKS, site_statuses, state_counts
-from nfvportal.pages.listing import MAX_FIND_CHARS, Choice, Column, listing_of
-from nfvportal.rest.pagination import KeysetPagination
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required, within_sites
+from nfvportal.portal.alarms.selectors import open_alarms
+from nfvportal.portal.config.changes.pages import object_page
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.overview.dashboard import dashboard
+from nfvportal.portal.overview.event_log import EventForm, event_log, event_rows
+from nfvportal.portal.overview.search import search_all
+from nfvportal.portal.overview.site_page import site_page
+from nfvportal.portal.overview.site_status import BADGES, RANKS, site_statuses, state_counts
+from nfvportal.portal.web.pages.listing import MAX_FIND_CHARS, Choice, Column, listing_of
+from nfvportal.portal.web.rest.pagination import KeysetPagination
 
 SITE_COLUMNS: Final = (
     Column("Site", "name", "label"),

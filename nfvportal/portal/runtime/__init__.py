@@ -1,1 +1,1 @@
-"""Celery's queues, its broker transport and the scheduler."""
+"""The portal's own operation: health, metrics, several servers and the scheduler."""

@@ -12,7 +12,7 @@ from django.db import connections
 from nfvportal.plugins import Periodic
 
 if TYPE_CHECKING:
-    from nfvportal.jobs.conditions import Conditions
+    from nfvportal.portal.jobs.conditions import Conditions
 
 logger = logging.getLogger(__name__)
 TIMEOUT_S: Final = 0.2
@@ -59,7 +59,7 @@ class IdleTasks:
     def _loaded(self) -> "Conditions":
         if self._conditions is None:
             apps.populate(settings.INSTALLED_APPS)
-            from nfvportal.jobs.conditions import Conditions
+            from nfvportal.portal.jobs.conditions import Conditions
 
             self._conditions = Conditions(self._rows.values())
         return self._conditions

@@ -11,9 +11,9 @@ from typing import Any, Final
 import redis
 from celery.beat import Scheduler
 
-from nfvportal.health.heartbeats import server_heartbeat_delete, server_heartbeat_write, valkey
 from nfvportal.plugins.registry import registry
-from nfvportal.workers.idle_tasks import IdleTasks
+from nfvportal.portal.runtime.health.heartbeats import server_heartbeat_delete, server_heartbeat_write, valkey
+from nfvportal.portal.runtime.idle_tasks import IdleTasks
 
 logger = logging.getLogger(__name__)
 LEASE_KEY: Final = "nfvportal:scheduler"

@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Self
 
-from nfvportal.lib.checks import number_of, text_of
+from nfvportal.common.checks import number_of, text_of
 from nfvportal.sdk.store.connection import Connection, open_backend
 from nfvportal.sdk.store.contract import (
     KEY_MAX,

@@ -8,8 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from nfvportal.lib.checks import list_of, object_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of, object_of, text_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.store.contract import Backend
 
 Connection = Mapping[str, Any] | str | os.PathLike[str]

@@ -3,8 +3,8 @@
 from collections.abc import Generator, Mapping
 from typing import Final, NamedTuple, Protocol
 
-from nfvportal.lib.checks import number_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import number_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 
 KEY_MAX, VALUE_MAX = 256, 8192
 TTL_MIN_S, TTL_MAX_S = 1.0, 1e6

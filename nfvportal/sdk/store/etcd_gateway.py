@@ -11,8 +11,8 @@ from contextlib import closing, suppress
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from nfvportal.lib.checks import text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import text_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.store.contract import RETRY_S, StoreAccessError, StoreUnavailableError, UncertainWriteError
 from nfvportal.sdk.tls import client_context
 

@@ -6,7 +6,7 @@ from collections.abc import Generator
 from contextlib import closing, suppress
 from pathlib import Path
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.store.connection import open_backend
 from nfvportal.sdk.store.contract import Backend, Entry, StoreAccessError, Update, Write
 

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class BenchConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.bench"
+    name = "nfvportal.server.bench"
     label = "bench"

@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from nfvportal.conf.layout import IMPORT_ROOT
-from nfvportal.linux.realtime import use_precedence
-from nfvportal.plane.waiting import running_count
+from nfvportal.common.layout import IMPORT_ROOT
+from nfvportal.datapath.linux.realtime import use_precedence
+from nfvportal.datapath.plane.waiting import running_count
 
 LEAST_PRECEDENCE = 19
 CROWDED_PAUSE_S = 0.02

@@ -11,11 +11,11 @@ from importlib import import_module
 from typing import Any
 
 from nfvportal.agent.runner import can_schedule_realtime
-from nfvportal.bench.rows import BenchOptions, Row
-from nfvportal.bench.steal import has_host, processors_awake
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.launch import LabForbidden
-from nfvportal.lib.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
+from nfvportal.server.bench.rows import BenchOptions, Row
+from nfvportal.server.bench.steal import has_host, processors_awake
 
 Part = Callable[[BenchOptions], Sequence[Row]]
 

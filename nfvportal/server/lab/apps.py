@@ -6,6 +6,6 @@ from django.apps import AppConfig
 class LabConfig(AppConfig):
     """No models; the lab is a process of its own."""
 
-    name = "nfvportal.lab"
+    name = "nfvportal.server.lab"
     label = "lab"
     verbose_name = "Lab"

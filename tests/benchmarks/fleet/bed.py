@@ -18,8 +18,8 @@ from urllib.parse import urlsplit
 import psutil
 from websockets.exceptions import WebSocketException
 
-from nfvportal.supervise.check import CheckError
-from nfvportal.supervise.tether import tether
+from nfvportal.server.check import CheckError
+from nfvportal.server.tether import tether
 from tests import CHECKOUT
 from tests.bed.client import Operator
 from tests.bed.portal import WholePortal, whole_portal
@@ -47,8 +47,8 @@ NETWORKS = """
     INSERT INTO inventory_devicemark (device_id) SELECT id FROM inventory_device; COMMIT; SELECT 1"""
 TOKENS = """
 import json
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.services import TOKEN_PREFIX, token_hash
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import TOKEN_PREFIX, token_hash
 tokens = {name: TOKEN_PREFIX + name for name in Device.objects.values_list("name", flat=True)}
 for name, token in tokens.items():
     Device.objects.filter(name=name).update(token_hash=token_hash(token))

@@ -27,7 +27,7 @@ from nfvportal.agent import portal, roles
 from nfvportal.agent.path_watch import STALLED_CHECKS
 from nfvportal.agent.rollback import SETTLE_S
 from nfvportal.agent.runner import Agent, AgentOptions
-from nfvportal.lib import wire
+from nfvportal.common import wire
 
 ROLE, HOST_COUNT = "wan.gateway", 50
 # The real part reports every 5 s. The portal gets the same sums, and this process has less to do.

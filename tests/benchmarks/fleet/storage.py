@@ -1,6 +1,6 @@
 """The database per branch at full retention. Random values, which do not compress, are packed by the product."""
 
-from nfvportal.bench.rows import Row
+from nfvportal.server.bench.rows import Row
 from tests.benchmarks.fleet.bed import fleet_bed
 
 SIZE, DAYS = 50, 2

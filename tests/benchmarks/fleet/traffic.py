@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from apps.wan.agent.telemetry.links import AROUND_INCIDENT_S
-from nfvportal.bench.rows import Row
+from nfvportal.server.bench.rows import Row
 from tests.bed.agents import new_bed
 from tests.bed.internet import shop_company
 from tests.bed.network import PORTAL_ADDRESS, Host, inside, nft

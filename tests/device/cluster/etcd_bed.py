@@ -27,12 +27,12 @@ from apps.cluster.engine.values import PathState
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read, reports_take
-from nfvportal.inventory.desired_states import device_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface, Site
+from nfvportal.datapath.linux.syscalls import inside_network, new_network
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.programs import find_etcd
-from nfvportal.linux.syscalls import inside_network, new_network
-from nfvportal.supervise.tether import tether
+from nfvportal.portal.inventory.desired_states import device_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
+from nfvportal.server.tether import tether
 from tests.support.etcd import Authority
 from tests.support.waiting import wait_until
 from tests.unit.cluster.kernels import batch

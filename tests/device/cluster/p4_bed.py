@@ -8,8 +8,8 @@ import pytest
 
 from apps.cluster.agent.switches.bmv2 import TOOLS, Bmv2
 from apps.cluster.formats.p4 import P4Cluster, P4Member, P4Spec
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import inside_network, new_network, offloads_off, set_interface_up
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, offloads_off, set_interface_up
 from tests.device.cluster.agent.raft_bed import RaftBed
 
 MISSING = ", ".join(name for name in TOOLS if not shutil.which(name))

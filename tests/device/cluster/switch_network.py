@@ -18,9 +18,9 @@ from apps.cluster.engine.routes.fallback import link_cost_us
 from apps.cluster.engine.routes.values import ControlNetwork, Routes
 from apps.cluster.engine.values import Pair
 from nfvportal.agent.desired import Desired, DesiredStore
-from nfvportal.linux import netlink
-from nfvportal.linux.numbers import PROTECTION_PROTOCOL
-from nfvportal.linux.syscalls import die_with_parent, inside_network, set_interface_up
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.numbers import PROTECTION_PROTOCOL
+from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network, set_interface_up
 from tests.unit.cluster.engine.routes.networks import has_way
 from tests.unit.cluster.kernels import PORT, Kernels
 

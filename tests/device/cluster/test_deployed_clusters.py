@@ -12,8 +12,8 @@ from apps.cluster.agent.drivers.values import RefusedError
 from apps.cluster.agent.server.etcd_admin import EtcdAdmin
 from apps.cluster.agent.server.spec import parse_server_spec
 from apps.cluster.models import DeploymentClient
-from nfvportal.inventory.agent_archive import agent_archive
-from nfvportal.linux.commands import find_program
+from nfvportal.datapath.linux.commands import find_program
+from nfvportal.portal.fleet.agent_archive import agent_archive
 from tests.device.cluster.etcd_requests import NO_CONNECTION, expect, request, wait_monitored
 from tests.support.consensus import API, NAMES, deployed, map_call
 from tests.support.devices import desired_spec

@@ -14,9 +14,9 @@ from apps.cluster.selectors import control_line
 from apps.cluster.services import switch_reports
 from apps.cluster.services.protections import protection_apply
 from apps.cluster.tasks import ingest_switch_samples
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.models import Device, Interface
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.people import session_client
 from tests.unit.cluster.engine.routes.networks import delay_ms, has_way, network

@@ -19,7 +19,7 @@ from apps.cluster.agent.drivers.values import Access, Reading
 from apps.cluster.engine.diagnosis import diagnose
 from apps.cluster.engine.repairs import repairs
 from apps.cluster.engine.values import FindingKind, Member, Snapshot
-from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.device.cluster.etcd_access import served
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.etcd import Authority

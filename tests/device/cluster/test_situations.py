@@ -14,8 +14,8 @@ from apps.cluster.models import Cluster
 from apps.cluster.selectors import ClusterLine
 from apps.cluster.services import readings
 from apps.cluster.specs import probe_port
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm
 from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.examples import repetitions
 from tests.support.people import session_client

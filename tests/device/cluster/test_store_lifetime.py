@@ -10,7 +10,7 @@ import pytest
 
 from apps.cluster.agent.server.process import ServerProcess
 from apps.cluster.models import Deployment, DeploymentClient
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.models import Alarm
 from nfvportal.sdk import Store
 from nfvportal.sdk.store.contract import StoreUnavailableError, UncertainWriteError
 from tests.device.cluster.etcd_requests import NO_CONNECTION, expect, request, wait_monitored

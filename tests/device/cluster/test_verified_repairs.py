@@ -6,8 +6,8 @@ import pytest
 
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.selectors import ClusterLine
-from nfvportal.events.models import Event
-from nfvportal.linux.commands import find_program
+from nfvportal.datapath.linux.commands import find_program
+from nfvportal.portal.events.models import Event
 from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.examples import repetitions
 from tests.support.people import session_client

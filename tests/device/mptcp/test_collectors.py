@@ -15,8 +15,8 @@ from apps.mptcp.services.live_association import domain_associate
 from apps.mptcp.services.record_log import log_entries
 from apps.mptcp.services.samples import sensor_samples_ingest
 from apps.mptcp.services.sensors import sensor_set
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.models import Device, Interface
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import Device, Interface
 from tests.device.in_namespace import in_namespace
 from tests.device.mptcp.agent.exporter import send
 from tests.device.mptcp.agent.role_context import Context, until

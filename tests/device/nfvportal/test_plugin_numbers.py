@@ -2,8 +2,8 @@
 
 import re
 
-from nfvportal.linux.nftables import NftTable, nft
-from nfvportal.linux.numbers import Hook
+from nfvportal.datapath.linux.nftables import NftTable, nft
+from nfvportal.datapath.linux.numbers import Hook
 from nfvportal.plugins import AppManifest, KernelNumbers, kernel_numbers, numbers_of
 from tests import CHECKOUT
 from tests.device.in_namespace import in_namespace

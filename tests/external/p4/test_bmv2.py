@@ -16,7 +16,7 @@ from apps.cluster.agent.raft.codec import encode_message
 from apps.cluster.agent.raft.wire import Kind, Wire
 from apps.cluster.agent.switches.bmv2 import THRIFT_PORT, cli
 from apps.cluster.engine.raft.protocol import AppendReply
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.cluster.agent.raft_bed import KEY, Histories
 from tests.device.cluster.p4_bed import needs_p4, p4_cluster
 from tests.device.in_namespace import in_namespace, ip

@@ -15,7 +15,7 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
-from nfvportal.supervise.setup import CHECKOUT, VENV, pip_script
+from nfvportal.server.setup import CHECKOUT, VENV, pip_script
 
 CACHE: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "nfvportal-vm"
 KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"

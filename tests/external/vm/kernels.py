@@ -23,7 +23,7 @@ import llvmlite.binding as llvm
 module, name, flags = sys.argv[1:]
 features = llvm.FeatureMap({flag[1:]: flag[0] == "+" for flag in flags.split(",")})
 llvm.get_host_cpu_name, llvm.get_host_cpu_features = lambda: name, lambda: features
-from nfvportal.plane.jit.kernels import build
+from nfvportal.datapath.plane.jit.kernels import build
 
 build(module)
 """

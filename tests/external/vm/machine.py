@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from nfvportal.supervise.setup import CHECKOUT
+from nfvportal.server.setup import CHECKOUT
 from tests.external.vm.guest_agent import SOCKET_NAME, GuestAgent
 from tests.external.vm.images import Image, cached, mac_address, run, wheel_of
 from tests.external.vm.namespaces import Namespace

@@ -7,9 +7,9 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from nfvportal.linux.syscalls import inside_network
-from nfvportal.supervise.setup import CHECKOUT
-from nfvportal.supervise.tether import tether
+from nfvportal.datapath.linux.syscalls import inside_network
+from nfvportal.server.setup import CHECKOUT
+from nfvportal.server.tether import tether
 
 # Each has its own name server, its own view of /sys/class/net, and its own control sockets of wireguard-go.
 ISOLATE = """

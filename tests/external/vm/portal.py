@@ -12,8 +12,8 @@ import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
-from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.supervise.check import Browser
+from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.server.check import Browser
 from tests.bed.client import Operator
 from tests.bed.portal import whole_portal
 from tests.external.vm.images import run

@@ -3,7 +3,7 @@
 import contextlib
 import json
 
-from nfvportal.linux.confinement.credentials import USERS
+from nfvportal.datapath.linux.confinement.credentials import USERS
 from nfvportal.sdk import Store
 from tests.external.vm.branch import GATEWAY, Branch
 from tests.external.vm.waiting import wait_for

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from nfvportal import __version__
-from nfvportal.supervise.setup import CHECKOUT
+from nfvportal.server.setup import CHECKOUT
 from tests.bed.portal import PASSWORD
 from tests.external.vm.images import DEBIAN_12, DEBIAN_13, Image, cached
 from tests.external.vm.network import SERVER, Network, new_network

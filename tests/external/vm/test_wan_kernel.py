@@ -5,12 +5,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from nfvportal.linux.capabilities import CAPABILITIES
+from nfvportal.datapath.linux.capabilities import CAPABILITIES
 from tests.external.vm.images import Image
 from tests.external.vm.machine import Machine
 from tests.external.vm.network import new_network
 
-TRY_ALL = "from nfvportal.linux.capabilities import *; import json; print(json.dumps(kernel_capabilities().result()))"
+TRY_ALL = (
+    "from nfvportal.datapath.linux.capabilities import *; "
+    "import json; print(json.dumps(kernel_capabilities().result()))"
+)
 STATE = "ls /sys/class/net; nft list ruleset; tc qdisc show; ip nexthop; ip mptcp endpoint"
 LIMIT_S = 1800
 # One needs Linux 6.12, and the others depend on no kernel.
@@ -56,6 +59,6 @@ def test_the_neighbours_of_1024_site_pairs_fit(stock: Machine):
     add += " nud reachable dev many; done | ip -batch -"
     stock.run("ip link add many up type dummy; ip link set many arp on")
     assert "No buffer space" in stock.attempt(add).stderr
-    stock.python("-c", "from nfvportal.linux.neighbours import *; make_room_for_neighbours(2048)")
+    stock.python("-c", "from nfvportal.datapath.linux.neighbours import *; make_room_for_neighbours(2048)")
     stock.run(f"ip neigh flush dev many; {add}")
     stock.run("ip link delete many")

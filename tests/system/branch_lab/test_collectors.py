@@ -23,7 +23,7 @@ def assert_devices_are_read_on_a_phone(page: Page) -> None:
 
 
 ROLES_OF_GW_B = """
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 device = Device.objects.get(name="gw-b")
 device.roles = [*(role for role in device.roles if role != "mptcp.collector"), *{}]
 device.save()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from nfvportal.supervise.portal import PortalOptions
+from nfvportal.server.portal import PortalOptions
 from tests.bed.portal import whole_portal
 from tests.support.live_demo import LIVE, live_apps
 from tests.support.waiting import wait_until

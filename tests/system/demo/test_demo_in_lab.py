@@ -13,7 +13,7 @@ from playwright.sync_api import expect
 
 from apps.chains.seeds import HYBRID, SURICATAS
 from apps.chains.services.split_demo import has_suricata
-from nfvportal.manual.pages import DOCS_DIR
+from nfvportal.portal.web.manual.pages import DOCS_DIR
 from tests.bed.pages import watched_page
 from tests.bed.portal import WholePortal
 from tests.support.chromium import MISSING, chromium, chromium_path
@@ -80,7 +80,7 @@ def test_the_demo_has_a_slice_and_the_tour_adds_one_with_a_chain(portal: WholePo
 
 
 NEW_TOKEN = """
-from nfvportal.accounts.services import api_token_create
+from nfvportal.portal.accounts.services import api_token_create
 print(api_token_create(user=User.objects.get(username="admin"), name="tour", days=1, can_write=True)[1])
 """
 # A fragment of each of the tour's commands, in order, and a query that becomes true once it has had its effect.

@@ -13,7 +13,7 @@ from tests.support.waiting import wait_until
 SUBNET = 1
 SHIPPED_DETECTION = """
 from apps.wan.models import SitePair
-from nfvportal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.desired_states import devices_mark
 for pair in SitePair.objects.all():
     for name in ("probe_interval_ms", "probe_multiplier", "hold_max_s"):
         setattr(pair, name, SitePair._meta.get_field(name).default)

@@ -7,9 +7,9 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.setup import clean_environment
+from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.environment.paths import Paths
+from nfvportal.server.setup import clean_environment
 from tests import CHECKOUT
 from tests.bed import processes
 from tests.bed.client import Operator

@@ -8,7 +8,7 @@ import urllib.request
 
 import pytest
 
-from nfvportal.supervise.postgres import binaries_find
+from nfvportal.server.postgres import binaries_find
 from tests.support.waiting import wait_until
 from tests.system.package.installation import run
 

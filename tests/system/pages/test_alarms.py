@@ -12,16 +12,16 @@ from tests.system.pages.looks import assert_all_looks
 REPORT = """
 from datetime import timedelta
 from django.utils import timezone
-from nfvportal.alarms.services import alarm_report
+from nfvportal.portal.alarms.services import alarm_report
 at = timezone.now() - timedelta(seconds=60)
 alarm_report(kind="wan.link_down", key="thing:1", subject="dsl", words="It takes no packets. Ask the provider.", at=at)
 alarm_report(kind="wan.site_cut_off", key="thing:1", subject="b1-hq", words="Nothing reaches the branch.", at=at)
 from django.contrib.auth.models import User
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_take
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_take
 alarm_take(alarm=Alarm.objects.get(kind="wan.link_down", key="thing:1"), user=User.objects.get(username="otto"))
 """
-GONE = "from nfvportal.alarms.services import alarms_clear_where; alarms_clear_where(about='thing:1')"
+GONE = "from nfvportal.portal.alarms.services import alarms_clear_where; alarms_clear_where(about='thing:1')"
 
 
 FOLLOW = """async (rows) => {

@@ -8,7 +8,7 @@ from playwright.sync_api import Page
 from apps.chains.engine.nfs.foreign import FOREIGN
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.formats.definition import settings_check
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 MODULES = "/static/js/chains/"
 

@@ -15,7 +15,7 @@ __all__ = ["chain"]  # the fixture
 
 
 SERVERS = """
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.inventory.models import Device, Site
 for number in (1, 2):
     Device.objects.create(
         name=f"place-server-{number}", site=Site.objects.first(), kind="server", roles=["chains.server"],
@@ -23,7 +23,7 @@ for number in (1, 2):
     )
 """
 NO_SERVERS = """
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 Device.objects.filter(name__startswith="place-server-").delete()
 """
 

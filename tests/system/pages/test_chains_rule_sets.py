@@ -7,7 +7,7 @@ from tests.bed.portal import WholePortal
 RULES = b"alert ip any any -> any any (sid:1;)\nalert ip any any -> any any (lua:a.lua; sid:2;)\n"
 ALERT = """
 from django.utils import timezone
-from nfvportal.events.models import Event
+from nfvportal.portal.events.models import Event
 data = {"nf": "suricata-ips", "signature": "<b>Dropbox</b>", "rule_id": "2012647", "severity": "low"}
 Event.objects.create(type="chains.nf_alert", at=timezone.now(), subject="inspected", data=data)
 """

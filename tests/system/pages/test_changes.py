@@ -23,8 +23,8 @@ pair.gateway_a.interfaces.create(name="enp1s0")
 print(pair.gateway_a.site.get_absolute_url())
 """
 RESTORE = """
-from nfvportal.inventory.models import Site
-from nfvportal.inventory.site_removal import site_remove
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.site_removal import site_remove
 for site in Site.objects.filter(name__in=["lyon", "nice", "paris"]):
     site_remove(site=site, actor=None, check=bool)
 """

@@ -2,7 +2,7 @@
 
 from playwright.sync_api import expect
 
-from nfvportal.plane.jit import progress
+from nfvportal.datapath.plane.jit import progress
 from tests.system.pages.looks import assert_all_looks
 
 

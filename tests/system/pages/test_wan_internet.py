@@ -7,7 +7,7 @@ from tests.bed.portal import WholePortal
 SETUP = """
 import time
 from apps.wan.models import WanLink
-from nfvportal.inventory.models import Link
+from nfvportal.portal.inventory.models import Link
 for port, (name, state) in enumerate({"fiber": "down", "dsl": "up", "lte": "unverified"}.items(), 40100):
     Link.objects.filter(name=name).update(tunnel_port=port)
     report = {"state": state, "is_active": state == "up", "has_route": True, "since_s": time.time()}
@@ -15,8 +15,8 @@ for port, (name, state) in enumerate({"fiber": "down", "dsl": "up", "lte": "unve
 """
 RESTORE = """
 from apps.wan.models import SitePair
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.models import Link
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.models import Link
 SitePair.objects.update(internet_access="unmanaged", internet_classes=[], internet_targets=[])
 Link.objects.filter(name__in=["fiber", "dsl", "lte"]).update(tunnel_port=None)
 Alarm.objects.filter(kind="wan.provider_down").delete()

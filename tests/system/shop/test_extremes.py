@@ -13,7 +13,7 @@ from django.db import models
 from apps.wan.engine.traffic_classes import SWITCHES
 from apps.wan.models import LanNetwork, SitePair
 from apps.wan.models.lan import LanSettings, PortForward, ZonePolicy
-from nfvportal.inventory.models import TUNNEL_PORTS, Link
+from nfvportal.portal.inventory.models import TUNNEL_PORTS, Link
 from tests.bed.internet import HOSTS, OTHER_BRANCH, SHOP, WEB
 from tests.bed.network import PORTAL_ADDRESS, ip
 from tests.bed.traffic import seen_as

@@ -5,7 +5,7 @@ import contextlib
 import pytest
 
 from apps.mptcp import engine
-from nfvportal.plane.jit.builds import is_ready
+from nfvportal.datapath.plane.jit.builds import is_ready
 from tests.bed.network import private_namespaces
 from tests.bed.portal import portal_folder
 from tests.bed.processes import Processes

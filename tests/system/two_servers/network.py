@@ -17,11 +17,11 @@ from pathlib import Path
 
 import yaml
 
+from nfvportal.environment.paths import Paths
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.topology import TOPOLOGIES
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import postgres_plan
-from nfvportal.supervise.valkey import valkey_answers, valkey_argv, valkey_find
+from nfvportal.server.postgres import postgres_plan
+from nfvportal.server.valkey import valkey_answers, valkey_argv, valkey_find
 from tests import CHECKOUT
 from tests.bed.network import MANAGEMENT, PORTAL_ADDRESS
 from tests.bed.portal import MANAGE, WholePortal, portal_environment

@@ -10,7 +10,7 @@ import redis
 from celery import Celery
 from prometheus_client.parser import text_string_to_metric_families
 
-from nfvportal.workers.scheduler import LEASE_KEY
+from nfvportal.portal.runtime.scheduler import LEASE_KEY
 from tests.bed.client import Operator
 from tests.bed.portal import PATIENCE
 from tests.bed.processes import Processes, log_ends

@@ -15,8 +15,8 @@ from django.contrib.contenttypes.models import ContentType
 from django.db import connection
 from django.test import override_settings
 
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import binaries_find
+from nfvportal.environment.paths import Paths
+from nfvportal.server.postgres import binaries_find
 from tests import CHECKOUT
 
 HERE = Path(__file__).resolve().parent
@@ -84,7 +84,7 @@ class Installation:
 
     def prepare(self) -> str:
         """Do what ``up`` and ``install`` do before they serve."""
-        return self.run("-m", "nfvportal.supervise.prepare", "--progress")
+        return self.run("-m", "nfvportal.server.prepare", "--progress")
 
     def tables(self) -> dict[str, list[dict]]:
         """Return all rows of all tables; the rows of partitions count for their parent."""

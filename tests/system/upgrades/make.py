@@ -20,8 +20,8 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.supervise.postgres import binaries_find
+from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.server.postgres import binaries_find
 from tests.support.services import Servers
 from tests.unit.compatibility.history import release_extract
 
@@ -59,7 +59,7 @@ def record(release: str, source: Path, servers: Servers) -> None:
     run(HERE / "populate.py", source / "recorded.json")
     dump = [binaries_find({}) / "pg_dump", "--no-owner", "--no-privileges", "--file", source / "database.sql"]
     subprocess.run([*dump, environment["DATABASE_URL"]], check=True)
-    if (source / "nfvportal/config").exists():
+    if any(source.glob("nfvportal/**/commands/config.py")):
         run("manage.py", "config", "export", "--output", "config.yaml")
     with tarfile.open(HERE / f"{release}.tar.gz", "w:gz") as archive:
         for name in ("database.sql", "recorded.json", "config.yaml", "map/raft.log"):
@@ -67,7 +67,7 @@ def record(release: str, source: Path, servers: Servers) -> None:
                 archive.add(source / name, name)
         for path in sorted({path for pattern in STATE_FILES for path in state.glob(pattern)}):
             archive.add(path, f"state/{path.relative_to(state)}")
-    if (source / "nfvportal/supervise/management/commands/backup.py").exists():
+    if any(source.glob("nfvportal/**/commands/backup.py")):
         run("manage.py", "backup", HERE / f"{release}-backup.tar.gz")
 
 

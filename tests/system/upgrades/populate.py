@@ -19,7 +19,6 @@ django.setup()
 from django.contrib.auth.models import Group, User  # noqa: E402
 from django.test import Client  # noqa: E402
 from django.utils import timezone  # noqa: E402
-
 from nfvportal.inventory.models import Device  # noqa: E402
 
 HAS_SHARED_ALARMS = find_spec("nfvportal.alarms") is not None
@@ -88,13 +87,14 @@ def add_chains():
 
 
 def add_mptcp(client, user):
+    from nfvportal.inventory.models import Interface
+    from nfvportal.jobs.runner import run_job
+
     from apps.mptcp.models import AssociationDomain
     from apps.mptcp.services.collectors import collector_set
     from apps.mptcp.services.sensors import sensor_set, sensor_stop
     from apps.mptcp.services.verdicts import verdict_create
     from apps.mptcp.services.webhooks import subscription_create
-    from nfvportal.inventory.models import Interface
-    from nfvportal.jobs.runner import run_job
     from tests.support.mptcp_rows import connections_make, gateway_make
     from tests.support.mptcp_scene import capture_of, whole
 
@@ -157,13 +157,14 @@ def add_wan(client):
 
 def add_since_shared_alarms(user):
     """Add what came after a82d4e8: clusters, recipients, and alarms that are acknowledged or closed."""
-    from apps.cluster.models import Cluster
-    from apps.cluster.services.clusters import cluster_save
     from nfvportal.alarms.models import Alarm
     from nfvportal.alarms.services import alarm_take, alarms_clear_where
     from nfvportal.inventory.desired_states import devices_reconcile
     from nfvportal.notices.models import Recipient
     from nfvportal.notices.services import recipient_save
+
+    from apps.cluster.models import Cluster
+    from apps.cluster.services.clusters import cluster_save
 
     secrets = {"cluster_password": "password of etcd", "recipient_address": "http://127.0.0.1:9/alarms"}
     cluster = Cluster(name="control", endpoints=["http://127.0.0.1:9"], user="monitor")
@@ -251,8 +252,9 @@ def add_configuration():
 
 def add_slices_and_automation(client, user):
     """Add a slice with its reservation, a drained link, and a rule that has run."""
-    from apps.slices.models import Slice
     from nfvportal.inventory.desired_states import devices_reconcile
+
+    from apps.slices.models import Slice
     from tests.slices.network import advance, request, settle
     from tests.support.automation import deliver, publish, rule_make
     from tests.support.interfaces import act
@@ -272,11 +274,10 @@ def add_slices_and_automation(client, user):
 
 def add_since_summaries():
     """Add what came with 0.11.0; return further entries of ``recorded.json``, and further paths to record."""
-    from populate_devices import add_connection_tables, add_etcd_snapshot, add_learned_files, add_outage_files
-    from populate_history import add_appliances, add_changes, add_summaries, add_timeline
-
     from nfvportal.inventory.desired_states import devices_reconcile
     from nfvportal.servers.models import Server
+    from populate_devices import add_connection_tables, add_etcd_snapshot, add_learned_files, add_outage_files
+    from populate_history import add_appliances, add_changes, add_summaries, add_timeline
 
     start = timezone.now().replace(minute=0, second=0, microsecond=0) - timedelta(hours=3)
     add_appliances()

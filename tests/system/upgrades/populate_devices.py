@@ -7,12 +7,13 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
+from apps.cluster.deployment_specs import connection_of, deployment_list, deployment_status
 from django.conf import settings
+from nfvportal.inventory.models import Device
 
 from apps.chains.agent.fast.hosted import HostedFunction
 from apps.chains.agent.shared.saved_tables import tables_save
 from apps.chains.engine.packets.protocols import ACK, SYN
-from apps.cluster.deployment_specs import connection_of, deployment_list, deployment_status
 from apps.cluster.services.deployment_clients import client_issue
 from apps.cluster.services.deployments import deployment_create
 from apps.cluster.services.restores import snapshot_request
@@ -31,7 +32,6 @@ from nfvportal.agent.portal_names import PortalNames
 from nfvportal.agent.role_host import HostedContext
 from nfvportal.agent.spool import Spool
 from nfvportal.agent.telemetry import Telemetry
-from nfvportal.inventory.models import Device
 from nfvportal.sdk import Store
 from tests.chains.engine.nfs.making import answer_to, packet
 from tests.support.consensus import NAMES, Service

@@ -4,6 +4,10 @@ import time
 from datetime import timedelta
 
 from django.utils import timezone
+from nfvportal.config.services import config_apply
+from nfvportal.inventory.models import Device
+from nfvportal.inventory.sessions import Delivery
+from nfvportal.inventory.summaries import summaries_queue, summaries_store
 from populate_devices import summaries_of
 
 from apps.chains.engine.appliances import IMPLEMENTATIONS
@@ -14,10 +18,6 @@ from apps.wan.models.history import PeerLoss, ToolRun
 from apps.wan.services.gateway_load import load_ingest
 from apps.wan.services.lan_hosts import host_reports_ingest
 from apps.wan.services.minutes import minutes_pack
-from nfvportal.config.services import config_apply
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.sessions import Delivery
-from nfvportal.inventory.summaries import summaries_queue, summaries_store
 from tests.support.chains import deployed, runnable, servers_report
 
 APPLIANCES = [

@@ -5,6 +5,8 @@ from datetime import timedelta
 
 from django.db import connection
 from django.utils import timezone
+from nfvportal.config.services import config_apply
+from nfvportal.inventory.models import Device
 
 from apps.chains.formats.rule_set_file import read_rule_set
 from apps.chains.models import RuleSet
@@ -13,8 +15,6 @@ from apps.wan.models import ClassMonth, Drill, FailoverEvent, SitePair, Standby,
 from apps.wan.services import lan_reports
 from apps.wan.services.headquarters import headquarters_add
 from apps.wan.services.standbys import standby_add
-from nfvportal.config.services import config_apply
-from nfvportal.inventory.models import Device
 from tests.wan.branches import device_make
 
 try:

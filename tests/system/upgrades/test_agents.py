@@ -10,17 +10,17 @@ from contextlib import asynccontextmanager, contextmanager
 import pytest
 
 from apps.wan.models import SitePair
-from nfvportal.events.models import Event
-from nfvportal.inventory.agent_archive import agent_sha256
-from nfvportal.inventory.desired_states import device_reconcile
-from nfvportal.inventory.enrolment import enrolment_open
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.inventory.summaries import summaries_store
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import run_job
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.supervise.tether import tether
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.agent_archive import agent_sha256
+from nfvportal.portal.fleet.summaries import summaries_store
+from nfvportal.portal.inventory.desired_states import device_reconcile
+from nfvportal.portal.inventory.enrolment import enrolment_open
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import run_job
+from nfvportal.server.tether import tether
 from tests import CHECKOUT
 from tests.support.web import eventually, in_database, web_serve
 from tests.system.upgrades.in_namespace import PORT

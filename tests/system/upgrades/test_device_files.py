@@ -12,17 +12,17 @@ from apps.chains.agent.fast.hosted import HostedFunction
 from apps.chains.agent.shared.saved_tables import tables_take
 from apps.chains.engine.packets.packet import parse
 from apps.cluster.agent.server.role import Server
-from apps.cluster.deployment_specs import server_spec
 from apps.cluster.models import Deployment
 from apps.cluster.services.restores import snapshot_restore
 from apps.cluster.services.server_reports import server_reports_store
+from apps.cluster.specs.deployments import server_spec
 from apps.wan.agent.links.stall_profiles import StallProfiles
 from apps.wan.engine.silence_habit import SilenceHabit
 from nfvportal.agent.capture_permission import allows_captures
 from nfvportal.agent.change_guard import ChangeGuard
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.portal_names import PortalNames
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 from nfvportal.sdk import Store, StoreError
 from tests.support.web import eventually, in_database
 from tests.system.upgrades.installation import WITH_SUMMARIES, recording_unpack

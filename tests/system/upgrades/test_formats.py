@@ -13,9 +13,9 @@ from apps.cluster.agent.raft.client import MapClient
 from apps.cluster.agent.raft.disk import RaftDisk
 from apps.cluster.agent.raft.node import RaftNode
 from apps.cluster.engine.raft.protocol import Entry, Persist
-from nfvportal.config.bundle import bundle_read
-from nfvportal.config.services import config_apply, config_export
-from nfvportal.inputs.documents import read_document
+from nfvportal.common.inputs.documents import read_document
+from nfvportal.portal.config.bundle import bundle_read
+from nfvportal.portal.config.services import config_apply, config_export
 from tests.system.upgrades.installation import HERE, WITH_CONFIGURATION
 from tests.system.upgrades.values import differences
 

@@ -6,9 +6,9 @@ from django.test import Client
 from django.utils import timezone
 
 from apps.wan.services.minutes import minutes_pack
-from nfvportal.config.models import ChangeRecord
-from nfvportal.inventory.models import Site
-from nfvportal.inventory.summaries import summaries_store
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.fleet.summaries import summaries_store
+from nfvportal.portal.inventory.models import Site
 from tests.system.upgrades.installation import WITH_SUMMARIES
 from tests.system.upgrades.values import SUMMARY, summarised_minutes
 

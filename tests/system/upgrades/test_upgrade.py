@@ -19,18 +19,18 @@ from apps.mptcp.models import Capture, Sensor, Subscription
 from apps.mptcp.services.captures import capture_open
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import BgpNeighbour
-from nfvportal.accounts.sealing import unseal
 from nfvportal.agent.desired import DesiredStore
-from nfvportal.alarms.selectors import open_alarms
-from nfvportal.alarms.services import alarms_retain, alarms_sweep
-from nfvportal.config.services import config_apply, config_export
-from nfvportal.inventory.desired_states import desired_frames, device_reconcile, held_roles_note
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.inventory.sessions import device_identify
-from nfvportal.netbox.models import Source
-from nfvportal.notices.models import Recipient
-from nfvportal.supervise.keys import keys_ensure
-from nfvportal.supervise.postgres import binaries_find, binaries_major
+from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.alarms.selectors import open_alarms
+from nfvportal.portal.alarms.services import alarms_retain, alarms_sweep
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.services import config_apply, config_export
+from nfvportal.portal.fleet.sessions import device_identify
+from nfvportal.portal.inventory.desired_states import desired_frames, device_reconcile, held_roles_note
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.notices.models import Recipient
+from nfvportal.server.keys import keys_ensure
+from nfvportal.server.postgres import binaries_find, binaries_major
 from tests.support.chains import deployed
 from tests.system.upgrades.installation import HERE, RELEASES, WITH_BACKUPS
 from tests.system.upgrades.values import differences

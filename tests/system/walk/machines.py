@@ -14,7 +14,7 @@ import socket
 from collections import Counter
 from pathlib import Path
 
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.bed.internet import attach
 from tests.bed.network import (
     MACHINES,

@@ -7,7 +7,7 @@ import resource
 import socket
 import sys
 
-from nfvportal.linux.netfilter import NETLINK_NETFILTER
+from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
 from tests import CHECKOUT
 from tests.bed.agents import new_bed
 from tests.support.systemd import running_systemd

@@ -7,7 +7,7 @@ import pytest
 
 from apps.mptcp.agent.sensor import Sensor
 from apps.mptcp.engine import KERNEL_SET
-from nfvportal.plane.jit.builds import wait_until_ready
+from nfvportal.datapath.plane.jit.builds import wait_until_ready
 from tests.device.mptcp.agent.role_context import Context
 from tests.unit.architecture.fresh_python import printed
 
@@ -26,7 +26,7 @@ sensor_worker.SampledDecoder(0, 16).decode(bytes(16))
 # Prints the resident kB of LLVM before and after the release, and whether it still works.
 RELEASE = r"""
 import re, llvmlite.binding as llvm
-from nfvportal.linux.mapped_files import release_startup_memory
+from nfvportal.datapath.linux.mapped_files import release_startup_memory
 def resident_kb():
     return sum(map(int, re.findall(r"libllvmlite.*\n(?:.*\n)*?Rss: +(\d+)", open("/proc/self/smaps").read())))
 triple, before_kb = llvm.get_process_triple(), resident_kb()
@@ -35,7 +35,7 @@ print(before_kb, resident_kb(), llvm.get_process_triple() == triple)
 """
 # Prints the resident pages before and after the release. The last block keeps free() from shrinking the heap.
 TRIM = """
-from nfvportal.linux.mapped_files import release_startup_memory
+from nfvportal.datapath.linux.mapped_files import release_startup_memory
 def resident():
     return open("/proc/self/statm").read().split()[1]
 last, before = [b"x" * 10_000 for _ in range(4000)][-1], resident()

@@ -9,7 +9,7 @@ import pytest
 def test_imports_have_no_cycle():
     graph = grimp.build_graph("nfvportal", "apps", cache_dir=None)
     imports = {module: graph.find_modules_directly_imported_by(module) for module in graph.modules}
-    assert "nfvportal.plane.jit.compiler" in imports["nfvportal.plane.jit.kernels"], (
+    assert "nfvportal.datapath.plane.jit.compiler" in imports["nfvportal.datapath.plane.jit.kernels"], (
         "imports in functions count"
     )
     try:

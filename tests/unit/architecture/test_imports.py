@@ -20,11 +20,11 @@ PURE_FILES = (
     "apps/*/formats/*.py",
     "apps/*/agent/*.py",
     "apps/wan/agent/*/*.py",
-    "nfvportal/linux/*.py",
-    "nfvportal/lib/*.py",
-    "nfvportal/plane/*.py",
+    "nfvportal/datapath/linux/*.py",
+    "nfvportal/common/*.py",
+    "nfvportal/datapath/plane/*.py",
     "nfvportal/lab/traffic/role.py",
-    "nfvportal/southbound/session.py",
+    "nfvportal/portal/fleet/southbound/session.py",
     "nfvportal/*/__main__.py",
 )
 PURE_MODULES = sorted(
@@ -83,7 +83,7 @@ def test_the_web_process_loads_no_compiler() -> None:
 def test_examples_in_docstrings_are_true() -> None:
     """Of all engines and of the library."""
     modules = [
-        importlib.import_module(name) for name in PURE_MODULES if ".engine." in name or ".lib." in name
+        importlib.import_module(name) for name in PURE_MODULES if ".engine." in name or ".common." in name
     ]
     results = {module.__name__: doctest.testmod(module) for module in modules}
     assert [name for name, result in results.items() if result.failed] == []

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from nfvportal.linux.allocation import PLUGIN_POOLS
-from nfvportal.linux.numbers import BUILT_IN
+from nfvportal.datapath.linux.allocation import PLUGIN_POOLS
+from nfvportal.datapath.linux.numbers import BUILT_IN
 from nfvportal.manifest import MANIFEST
 from nfvportal.plugins import AppManifest, KernelNumbers
 from nfvportal.plugins.discovery import AppError

@@ -11,9 +11,9 @@ from django.db import connection
 from django.db.migrations.executor import MigrationExecutor
 
 from nfvportal.agent.roles import ROLES
-from nfvportal.desired import SPECS, spec_function, spec_summary
-from nfvportal.jobs.kinds import JOB_KINDS
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.desired import SPECS, spec_function, spec_summary
+from nfvportal.portal.jobs.kinds import JOB_KINDS
 from tests import CHECKOUT
 
 
@@ -39,7 +39,7 @@ def test_every_role_of_an_agent_has_its_function_of_the_database_and_words() -> 
 
 @pytest.mark.parametrize("kind", sorted(JOB_KINDS))
 def test_job_kinds_name_functions_that_exist(kind: str) -> None:
-    from nfvportal.jobs.runner import _function
+    from nfvportal.portal.jobs.runner import _function
 
     assert callable(_function(kind))
 

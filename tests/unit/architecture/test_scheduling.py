@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from nfvportal.supervise.setup import CHECKOUT
+from nfvportal.server.setup import CHECKOUT
 from tests.support.costs import read_costs
 from tests.support.scheduling import LANES
 

@@ -3,8 +3,8 @@
 import random
 import re
 
-from nfvportal.config.section import section_named
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.config.section import section_named
 from tests import CHECKOUT
 from tests.system.walk.document import document
 from tests.system.walk.pairwise import all_pairs, pairs_of, rows

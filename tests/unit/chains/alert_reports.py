@@ -3,9 +3,9 @@
 import time
 from typing import Any
 
-from nfvportal.events.models import Event
-from nfvportal.events.services import event_publish
-from nfvportal.events.words import severity_of
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.events.words import severity_of
 
 SOURCE = {"subject": "edge", "chain": "edge", "nf": "ips", "instance": "edge/ips"}
 FLOW = {"proto": "tcp", "src": "10.0.0.1", "src_port": 1000, "dst": "1.1.1.1", "dst_port": 80}

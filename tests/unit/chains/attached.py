@@ -1,6 +1,6 @@
 """Reads the chains and alarms of attachment points."""
 
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.models import Alarm
 from tests.support.devices import desired_spec
 
 

@@ -4,8 +4,8 @@ import pytest
 
 from apps.chains.models import NfType
 from apps.chains.services import apply_job
-from nfvportal.inventory.models import Site
-from nfvportal.jobs import services as jobs
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.jobs import services as jobs
 from tests.support.chains import box_make
 from tests.support.interfaces import act, query
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from django.db import connection
 
-from nfvportal.inventory.desired_states import desired_state_applied, marked_reconcile
-from nfvportal.inventory.models import DesiredState
+from nfvportal.portal.inventory.desired_states import desired_state_applied, marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState
 from tests.support.chains import agent_event
 
 

@@ -7,7 +7,7 @@ import pytest
 from django.test import Client
 
 from apps.chains.models import NfType
-from nfvportal.audit.models import AuditEntry
+from nfvportal.portal.audit.models import AuditEntry
 from tests.support.chains import chain_make, nf_type, type_body
 
 pytestmark = [pytest.mark.django_db, pytest.mark.usefixtures("catalogue")]

@@ -22,10 +22,10 @@ from apps.chains.services.deployments import (
     removal_finish,
 )
 from apps.chains.tasks import ingest_classifier_samples, ingest_server_samples
-from nfvportal.alarms import services
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import alarm_data, alarm_list, open_alarms
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms import services
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import alarm_data, alarm_list, open_alarms
+from nfvportal.portal.inventory.models import Device
 from tests.support.chains import (
     agent_event,
     classifier_columns,

@@ -4,7 +4,7 @@ import pytest
 
 from apps.chains.services.chains import chain_delete
 from apps.chains.tasks import announce_nf_alert
-from nfvportal.events.words import event_sentence
+from nfvportal.portal.events.words import event_sentence
 from tests.support.chains import chain_body, chain_make
 from tests.support.people import token_client
 from tests.unit.chains.alert_reports import MATCH, report

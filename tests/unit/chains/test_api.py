@@ -13,7 +13,7 @@ from django.test import Client
 from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, ChainRevision, NfType
 from apps.chains.selectors import chain_snapshot
-from nfvportal.audit.models import AuditEntry
+from nfvportal.portal.audit.models import AuditEntry
 from tests.support.chains import PARAMS, chain_body, chain_make, deployed, runnable, type_body
 from tests.support.people import token_client
 

@@ -15,12 +15,12 @@ from apps.chains.services.nf_health import nf_health_record
 from apps.chains.services.nf_types import nf_type_delete, nf_type_parse, nf_type_update
 from apps.chains.services.plans import plan_make
 from apps.chains.tasks import check_failover
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import DesiredState, Device, Interface
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import agent_event, box_make, deployed, runnable, servers_report
 from tests.support.configuration import apply, assert_no_change, exported
 from tests.support.people import session_client, token_client

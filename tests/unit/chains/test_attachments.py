@@ -16,9 +16,9 @@ from apps.chains.selectors.devices import chain_devices
 from apps.chains.services import deployments, losses
 from apps.chains.services.calibration import measured_of
 from apps.chains.services.plans import plan_make, servers_at_hand
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import DesiredState, Device, Interface, Site
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
 from tests.support.chains import (
     agent_event,
     box_make,

@@ -6,11 +6,11 @@ from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, Deployment, DeploymentRequest, NfType
 from apps.chains.services.chains import chain_update
 from apps.chains.tasks import reconcile
-from nfvportal.config.services import config_diff
-from nfvportal.inventory.models import Device
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.config.services import config_diff
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import chain_body, deployed, runnable, type_body
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected
 from tests.unit.chains.mock_agents import Agents

@@ -11,13 +11,13 @@ from apps.chains.formats.definition import definition_parse
 from apps.chains.models import Chain, Deployment, DeploymentStatus, Plan
 from apps.chains.services import apply_job, deployments
 from apps.chains.services.chains import chain_delete, chain_update
-from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import devices_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import (
     PARAMS,
     chain_body,

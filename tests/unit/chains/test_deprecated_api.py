@@ -12,7 +12,7 @@ from apps.chains.models import Chain
 from apps.chains.selectors import chain_snapshot
 from apps.chains.services.placements import PlacementAsk, placement_make
 from apps.chains.tasks import ingest_classifier_samples
-from nfvportal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from tests.support.alarms import alarm_make
 from tests.support.chains import chain_make, classifier_columns, deployed, runnable
 from tests.support.people import token_client

@@ -5,10 +5,10 @@ import pytest
 from apps.chains.services import split_demo
 from apps.chains.services.detections import SIGNATURE_MATCHED, alert_alarm, block_spread
 from apps.mptcp.models import Verdict
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.linux.commands import find_program
+from nfvportal.datapath.linux.commands import find_program
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 from tests.support.automation import agent_reports
 from tests.support.chains import box_make, chain_make, deployed
 from tests.support.people import token_client

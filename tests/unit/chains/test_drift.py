@@ -16,10 +16,10 @@ from apps.chains.services.calibration import comparison_of, constants_now, measu
 from apps.chains.services.drift import drift_check
 from apps.chains.services.plans import plan_make
 from apps.chains.tasks import replan
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job
 from tests.support.chains import deployed, runnable
 from tests.support.devices import device_id
 from tests.unit.chains.measurements import measure

@@ -7,8 +7,8 @@ import pytest
 from apps.chains.formats.definition import definition_parse
 from apps.chains.services.chains import chain_create
 from apps.chains.specs import classifier_spec
-from nfvportal.inventory.models import Interface
-from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
+from nfvportal.datapath.linux.trace_records import Packet, Trace, TraceEvent
+from nfvportal.portal.inventory.models import Interface
 from tests.support.chains import PARAMS, chain_body, deployed
 from tests.support.explained import answer_of, answering, explained, subjects
 
@@ -115,7 +115,9 @@ def test_a_transparent_classifier_infers_the_direction_from_the_site_s_networks(
 
 def test_a_site_restricted_user_sees_neither_rules_nor_links(classifier, monkeypatch):
     deploy("edge", ("firewall",))
-    monkeypatch.setattr("nfvportal.explain.queries.sites_of", lambda user: frozenset({classifier.site_id}))
+    monkeypatch.setattr(
+        "nfvportal.portal.overview.explain.queries.sites_of", lambda user: frozenset({classifier.site_id})
+    )
     entry, _ = explain(classifier, replace(WEB, destination_port=23))
     assert entry["steps"][-1]["message"].endswith(" drops it.")
     assert {step["url"] for step in entry["steps"]} == {""}

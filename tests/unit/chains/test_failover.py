@@ -20,13 +20,13 @@ from apps.chains.services.holds import hold_create, hold_release
 from apps.chains.services.managed import managed_ensure
 from apps.chains.services.plans import plan_make
 from apps.chains.tasks import check_failover, ingest_classifier_samples, ingest_server_samples, replan
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.events.words import event_sentence
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.words import event_sentence
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import (
     agent_event,
     chain_body,

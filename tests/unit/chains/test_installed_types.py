@@ -25,10 +25,10 @@ from apps.chains.services.nf_views import views_refresh
 from apps.chains.services.placements import PlacementAsk, placement_make
 from apps.chains.services.plans import plan_make, plan_without_servers
 from apps.chains.specs import server_spec
-from nfvportal.config.render import document_yaml
-from nfvportal.config.services import config_export
-from nfvportal.events.models import Event
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.render import document_yaml
+from nfvportal.portal.config.services import config_export
+from nfvportal.portal.events.models import Event
 from tests.support.chains import box_make, chain_make, deployed, nf_type, type_body
 from tests.support.configuration import apply
 from tests.support.faulty_nfs import Filter, Passive

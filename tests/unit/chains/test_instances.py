@@ -12,11 +12,11 @@ from apps.chains.services.plans import plan_make
 from apps.chains.services.scaling import scaled_plan
 from apps.chains.specs import classifier_spec, server_spec
 from apps.chains.tasks import check_load
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job
 from tests.support.chains import deployed, runnable
 
 

@@ -13,12 +13,12 @@ from apps.chains.services.calibration import active_deployment
 from apps.chains.services.chains import chain_update
 from apps.chains.services.deployment_requests import deployment_request, requests_advance
 from apps.chains.tasks import check_load
-from nfvportal.events.models import Event
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.automation import deliver, shipped_rule_enable
 from tests.support.chains import deployed, plan_of, runnable
 from tests.support.interfaces import act, check_event, query, undo

@@ -18,7 +18,7 @@ from apps.chains.selectors import chain_snapshot, chains_snapshot
 from apps.chains.services.chains import chain_delete, chain_restore, chain_update
 from apps.chains.services.deployments import removal_begin, removal_finish
 from apps.chains.tasks import ingest_classifier_samples, ingest_server_samples
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 from tests.support.chains import (
     chain_body,
     chain_make,

@@ -15,15 +15,15 @@ from apps.chains.services.chains import chain_delete, chain_update
 from apps.chains.services.plans import usage_of_others
 from apps.chains.services.telemetry import classifier_samples_ingest
 from apps.chains.tasks import reconcile
-from nfvportal.events.models import Event
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.inventory.seeds import seed_demo
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.inventory.seeds import seed_demo
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import PARAMS, box_make, classifier_columns, deployed, runnable
 from tests.support.interfaces import act, check_event, query, undo
 from tests.unit.chains.managed_chains import CORE_BPS, ensure, places, status

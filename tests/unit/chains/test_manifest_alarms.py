@@ -9,9 +9,9 @@ from apps.chains.agent.hosts.programs.installed import device_manifests
 from apps.chains.agent.server.installed_types import TypeScanner
 from apps.chains.services.manifest_alarms import MANIFEST_INVALID, manifest_alarms_sweep
 from apps.chains.services.nf_reports import installed_types_record
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 
 TEXT = (Path(__file__).parent / "engine/programs/cases/manifest-counter-not-number.yaml").read_text()
 

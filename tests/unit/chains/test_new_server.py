@@ -6,8 +6,8 @@ import pytest
 
 from apps.chains.services import plan_job
 from apps.chains.services.deployment_requests import deployment_request, requests_advance
-from nfvportal.inventory.models import Device
-from nfvportal.jobs.models import Job
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs.models import Job
 from tests.support.chains import box_make, chain_make, servers_report
 
 pytestmark = pytest.mark.usefixtures("fabric")

@@ -9,10 +9,10 @@ from apps.chains import overview
 from apps.chains.models import LatencySample
 from apps.chains.selectors import chain_get, chain_row
 from apps.chains.selectors.devices import chain_devices
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.alarms.services import alarm_report
-from nfvportal.inventory.desired_states import devices_mark
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.alarms.services import alarm_report
+from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.chains import deployed, devices_answer, runnable
 from tests.support.people import session_client
 from tests.support.web import user_make

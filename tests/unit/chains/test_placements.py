@@ -8,11 +8,11 @@ from django.test import Client
 from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.models import ChainPlacement, Plan
 from apps.chains.services.placements import PlacementAsk, placement_make
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import chain_make, deployed, runnable
 from tests.support.people import token_client
 

@@ -13,10 +13,10 @@ from apps.chains.engine.planning import routes
 from apps.chains.models import Chain, Plan
 from apps.chains.services import plan_job
 from apps.chains.services.plans import plan_make, servers_at_hand, usage_of_others
-from nfvportal.inventory.models import Device, Interface, Link
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.inventory.models import Device, Interface, Link
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import box_make, chain_body, deployed, nf_type, plan_of, runnable
 from tests.support.people import token_client
 

@@ -11,7 +11,7 @@ import pytest
 
 from apps.chains.engine.packets.capture_file import PCAP_HEADER, pcap_record, read_pcap
 from apps.chains.formats.reassemble_command import main
-from nfvportal.linux.commands import find_program
+from nfvportal.datapath.linux.commands import find_program
 from tests.support.split_marker import needs_suricata
 from tests.support.subflows import CAPTURES, SUBFLOW_COUNTS, capture, streams_of
 

@@ -10,10 +10,10 @@ from apps.chains.mapping import definition_of
 from apps.chains.models import AttachmentPoint, Chain, Deployment
 from apps.chains.services import apply_job, losses
 from apps.chains.services.chains import chain_update
-from nfvportal.alarms.services import alarm_report
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.alarms.services import alarm_report
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import agent_event, box_make, chain_make, devices_answer
 from tests.support.devices import desired_spec
 from tests.support.people import session_client

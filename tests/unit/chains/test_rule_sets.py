@@ -17,14 +17,14 @@ from apps.chains.models import LatencySample, RuleSet, ServerReport, SignatureOv
 from apps.chains.services import apply_job, rule_set_job
 from apps.chains.services.nf_health import nf_health_record
 from apps.chains.services.rule_sets import override_save, rule_set_save
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import desired_state_applied, marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.inventory.services import device_token_rotate
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.desired_states import desired_state_applied, marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.inventory.services import device_token_rotate
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import box_make, chain_make, deployed, devices_answer
 from tests.support.devices import desired_spec
 from tests.support.people import session_client

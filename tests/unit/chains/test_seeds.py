@@ -8,7 +8,7 @@ from apps.chains.models import Chain, ChainRevision, NfType, Plan
 from apps.chains.seeds import CHAINS, catalogue_seed, seed_demo
 from apps.chains.services.deployments import plan_check
 from apps.chains.services.nf_types import nf_type_update
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 from tests.support.chains import plan_of, runnable
 
 pytestmark = pytest.mark.django_db

@@ -18,9 +18,9 @@ from apps.chains.services.chains import chain_update
 from apps.chains.services.traces import trace_end, trace_want
 from apps.chains.specs import classifier_spec, server_spec
 from nfvportal import __version__
-from nfvportal.desired import spec_summary
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.desired import spec_summary
+from nfvportal.portal.inventory.models import Device
 from tests.support.chains import chain_make, deployed, plan_of, runnable
 from tests.support.devices import desired_spec
 

@@ -7,11 +7,11 @@ from apps.chains.models import Chain
 from apps.chains.selectors import overlaps_of
 from apps.chains.services.alarms import stacking_check
 from apps.chains.tasks import reconcile
-from nfvportal.alarms.models import Alarm
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.jobs.models import Job
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.jobs.models import Job
 from tests.support.chains import deployed, runnable
 from tests.support.interfaces import query
 from tests.unit.chains.managed_chains import box as box

@@ -8,12 +8,12 @@ from apps.chains.services.attachments import attachment_save
 from apps.chains.services.plans import servers_at_hand
 from apps.wan.models import LanNetwork
 from apps.wan.services.lan import lan_save
-from nfvportal.inventory.desired_states import devices_mark, marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface
-from nfvportal.inventory.ownership import event_problems
-from nfvportal.inventory.samples import samples_ingest
-from nfvportal.inventory.takeovers import NOT_READY, readiness_of, standby_alarms_sweep, standby_set
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.fleet.ownership import event_problems
+from nfvportal.portal.fleet.samples import samples_ingest
+from nfvportal.portal.fleet.takeovers import NOT_READY, readiness_of, standby_alarms_sweep, standby_set
+from nfvportal.portal.inventory.desired_states import devices_mark, marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface
 from tests.support.chains import box_make, chain_make, classifier_columns, deployed, devices_answer, runnable
 from tests.support.devices import desired_spec
 from tests.support.people import session_client

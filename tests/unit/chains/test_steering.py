@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from nfvportal.events.models import Event
+from nfvportal.portal.events.models import Event
 from tests.support.chains import runnable
 from tests.support.people import session_client, token_client
 

@@ -11,7 +11,7 @@ from apps.chains.models import Deployment, HopLatest, LatencySample
 from apps.chains.selectors import hop_list
 from apps.chains.services.telemetry_rows import BINS
 from apps.chains.tasks import ingest_classifier_samples, ingest_server_samples
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 from tests.support.chains import classifier_columns, deployed, runnable, server_columns
 from tests.support.devices import device_id
 from tests.support.people import token_client

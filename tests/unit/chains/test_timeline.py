@@ -7,7 +7,7 @@ import pytest
 from django.contrib.auth.models import User
 
 from apps.chains.models import Chain, ChainMinute
-from nfvportal.accounts.models import SiteLimit
+from nfvportal.portal.accounts.models import SiteLimit
 from tests.support.demo import pair as pair
 from tests.support.people import session_client
 

@@ -6,10 +6,10 @@ import pytest
 
 from apps.chains.models import Chain, Deployment
 from apps.chains.services import traces
-from nfvportal.inventory.models import Device
-from nfvportal.jobs import services as jobs
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.chains import agent_event, deployed, runnable
 from tests.support.devices import desired_spec
 

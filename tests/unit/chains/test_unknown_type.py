@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support.chains import chain_make
 from tests.support.configuration import rejected
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Collection
 
 from apps.cluster.engine.routes.values import ControlLink, ControlNetwork, RoutedPort
-from nfvportal.linux.syscalls import inside_network, new_network, set_interface_up
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, set_interface_up
 
 PORT = 5000
 

@@ -6,8 +6,8 @@ import pytest
 from django.utils import timezone
 
 from apps.cluster.models import Cluster, ClusterMember
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.seeds import seed_demo
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.seeds import seed_demo
 
 
 @pytest.fixture

@@ -8,9 +8,9 @@ from apps.cluster.models import Cluster, ClusterMember, Protection
 from apps.cluster.services.clusters import cluster_save
 from apps.cluster.services.protections import protection_apply, requested_protections_apply
 from apps.cluster.specs import member_spec, probe_port
-from nfvportal.config.services import config_diff
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.config.services import config_diff
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected
 
 pytestmark = pytest.mark.django_db

@@ -16,7 +16,7 @@ from apps.cluster.agent.drivers.reading import cluster_read
 from apps.cluster.agent.drivers.values import Access
 from apps.cluster.agent.drivers.web import Web
 from apps.cluster.services.readings import clusters_read
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.models import Alarm
 from tests.support.people import session_client
 from tests.unit.cluster.mock_controllers import ACCESS, HOSTS, Tell, controllers_run, onos_tells
 from tests.unit.cluster.recorded import recorded, replayed

@@ -22,9 +22,9 @@ from apps.cluster.agent.drivers.values import Access, MemberReading
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read
+from nfvportal.datapath.linux.commands import find_program, run_command
 from nfvportal.lab.programs import find_etcd
-from nfvportal.linux.commands import find_program, run_command
-from nfvportal.supervise.tether import tether
+from nfvportal.server.tether import tether
 from tests.device.cluster.etcd_access import _is_refused, _users_on, _why
 from tests.support.etcd import etcd_run, free_port
 from tests.support.ovsdb import ovsdb_run, why_not

@@ -7,15 +7,15 @@ import pytest
 from django.urls import reverse
 from django.utils import timezone
 
-from apps.cluster.deployment_specs import connection_of
 from apps.cluster.models import Cluster, Deployment, DeploymentClient, DeploymentMember, MemberReport
 from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read
 from apps.cluster.services.server_reports import server_reports_store
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.models import AuditEntry
-from nfvportal.config.services import config_export
-from nfvportal.inventory.models import Device, Interface
+from apps.cluster.specs.deployments import connection_of
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.config.services import config_export
+from nfvportal.portal.inventory.models import Device, Interface
 from tests.support.configuration import apply, assert_no_change, rejected
 from tests.support.consensus import API, NAMES, client_make, device_make
 from tests.support.devices import desired_spec, device_id

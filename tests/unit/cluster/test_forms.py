@@ -6,7 +6,7 @@ import pytest
 
 from apps.cluster.mapping import access_of, control_wiring, missing_links
 from apps.cluster.models import Cluster
-from nfvportal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from tests.support.people import session_client
 
 pytestmark = pytest.mark.django_db

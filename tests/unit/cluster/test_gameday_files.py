@@ -8,7 +8,7 @@ import pytest
 from apps.cluster.engine.diagnosis import diagnose
 from apps.cluster.engine.values import FindingKind, PathState
 from apps.cluster.formats.gameday import LETTERS, gameday_read, gamedays
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.unit.cluster.engine.worlds import cluster
 
 # No single moment shows the first, only logs the second, and only terms the third.

@@ -9,7 +9,7 @@ from apps.cluster.engine.values import FindingKind
 from apps.cluster.mapping import past_of
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import cluster_line, cluster_list
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 pytestmark = pytest.mark.django_db
 

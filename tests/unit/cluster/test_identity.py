@@ -11,7 +11,7 @@ from apps.cluster.mapping import past_of
 from apps.cluster.models import Cluster
 from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.models import Alarm
 from tests.support.ovsdb import ovsdb_run, why_not, wiped
 from tests.support.people import session_client
 from tests.support.waiting import wait_until

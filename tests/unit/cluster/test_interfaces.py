@@ -7,8 +7,8 @@ import pytest
 from apps.chains.seeds import catalogue_seed
 from apps.cluster.models import Cluster
 from apps.cluster.services.readings import clusters_read
-from nfvportal.automation.tasks import undo
-from nfvportal.events.models import Event
+from nfvportal.portal.automation.tasks import undo
+from nfvportal.portal.events.models import Event
 from tests.support.automation import deliver, shipped_rule_enable
 from tests.support.chains import fabric_make, plan_of, runnable
 from tests.support.etcd import etcd_run

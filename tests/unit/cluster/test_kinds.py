@@ -12,9 +12,9 @@ from apps.cluster.agent.member import parse_member_spec
 from apps.cluster.models import Cluster, ClusterKind, ClusterMember, MemberReport
 from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read, reports_take
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.desired_states import device_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface, Site
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.desired_states import device_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
 from tests.support.ovsdb import Server, ovsdb_run, why_not
 from tests.support.people import session_client
 from tests.unit.cluster.mock_controllers import controllers_run, onos_tells

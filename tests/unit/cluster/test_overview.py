@@ -7,8 +7,8 @@ from django.utils import timezone
 
 from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.overview import search_clusters, site_clusters, tile
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.people import session_client
 from tests.support.web import user_make
 

@@ -13,10 +13,10 @@ from apps.cluster.formats import p4
 from apps.cluster.models import Deployment
 from apps.cluster.services.p4_switches import p4_reports_store
 from apps.cluster.services.readings import clusters_read, reading_store
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.models import DesiredState, Device, Interface, Link
-from nfvportal.inventory.seeds import seed_demo
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link
+from nfvportal.portal.inventory.seeds import seed_demo
 from tests.device.cluster.bed_agent import Context
 from tests.support.configuration import rejected
 from tests.support.consensus import API

@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from nfvportal.inventory.models import Interface, Link
+from nfvportal.portal.inventory.models import Interface, Link
 from tests.support.archive import unpacked_archive
 from tests.support.consensus import NAMES, deployed, device_make, map_call
 from tests.unit.compatibility.history import has_release, release_extract

@@ -12,8 +12,8 @@ from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.selectors import cluster_line, cluster_list, cluster_past, control_line
 from apps.cluster.services import readings
 from apps.cluster.services.protections import protection_apply
-from nfvportal.events.services import event_publish
-from nfvportal.lib.time_axis import on_axis
+from nfvportal.common.time_axis import on_axis
+from nfvportal.portal.events.services import event_publish
 from tests.support.alarms import alarm_make
 from tests.support.people import session_client
 from tests.support.web import user_make

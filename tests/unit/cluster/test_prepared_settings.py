@@ -10,10 +10,10 @@ from django.utils import timezone
 
 from apps.cluster.engine.detours import DetourReport
 from apps.cluster.models import Cluster
-from apps.cluster.prepared_relays import covers, detour_problems
 from apps.cluster.selectors import cluster_list
 from apps.cluster.services.readings import reports_take
-from nfvportal.inventory.desired_states import devices_mark
+from apps.cluster.specs.prepared_relays import covers, detour_problems
+from nfvportal.portal.inventory.desired_states import devices_mark
 from tests.support.devices import desired_spec, device_id
 from tests.support.people import session_client
 

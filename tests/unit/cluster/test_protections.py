@@ -14,10 +14,10 @@ from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.services.protections import protection_undo
 from apps.cluster.services.readings import reading_store
 from apps.cluster.services.repairs import cluster_repair
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface, Link
-from nfvportal.inventory.services import entity_save
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link
+from nfvportal.portal.inventory.services import entity_save
 from tests.support.people import session_client
 from tests.unit.cluster.switch_specs import specs
 

@@ -7,8 +7,8 @@ from apps.cluster.mapping import access_of
 from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.models import AuditEntry
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.models import AuditEntry
 from tests.support.etcd import Authority, etcd_run, free_port
 from tests.support.people import session_client
 from tests.support.waiting import wait_until

@@ -17,9 +17,9 @@ from apps.cluster.selectors import ClusterLine, cluster_line, cluster_list
 from apps.cluster.services.relays import relays_apply
 from apps.cluster.services.repairs import cluster_repair
 from apps.cluster.specs import member_spec
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device
 
 pytestmark = pytest.mark.django_db
 

@@ -12,9 +12,9 @@ from apps.cluster.agent.member import Member
 from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.services import readings
 from apps.cluster.services.readings import clusters_read, reports_take
-from nfvportal.inventory.desired_states import device_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface, Site
-from nfvportal.southbound.quota import Quota
+from nfvportal.portal.fleet.southbound.quota import Quota
+from nfvportal.portal.inventory.desired_states import device_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
 from tests.device.cluster.agent.role_context import Context
 from tests.support.etcd import Etcd, etcd_run
 from tests.support.people import session_client

@@ -13,8 +13,8 @@ import pytest
 
 from apps.chains.seeds import catalogue_seed
 from apps.cluster.agent.raft.node import RaftNode
-from nfvportal.config.bundle import bundle_read, files_in
-from nfvportal.config.services import config_apply, config_export
+from nfvportal.portal.config.bundle import bundle_read, files_in
+from nfvportal.portal.config.services import config_apply, config_export
 from tests import CHECKOUT
 from tests.support.nf_packages import Environment
 from tests.system.upgrades.installation import WITH_CONFIGURATION, Installation
@@ -174,4 +174,4 @@ def test_an_example_uses_only_what_the_manual_lists(package):
 
 def test_the_snapshot_guards_what_the_examples_import(release, examples):
     guarded = json.loads((SNAPSHOTS / f"{release}.json").read_text())["signatures"].keys()
-    assert "nfvportal.accounts.access:Role" in imported_names(examples) <= guarded
+    assert "nfvportal.portal.accounts.access:Role" in imported_names(examples) <= guarded

@@ -7,11 +7,11 @@ import pytest
 import pytest_asyncio
 
 from apps.chains.seeds import catalogue_seed
-from nfvportal.alarms.services import alarm_report, alarms_clear_where
 from nfvportal.celery import app
-from nfvportal.events.models import Event
-from nfvportal.health.tasks import heartbeat_control
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.alarms.services import alarm_report, alarms_clear_where
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.runtime.health.tasks import heartbeat_control
 from tests.support.chains import chain_make
 from tests.support.live import Follower, follow
 from tests.support.web import in_database, token_of, user_make, web_serve

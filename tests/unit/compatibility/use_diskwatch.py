@@ -16,10 +16,10 @@ from django.core.management import call_command  # noqa: E402
 from django.test import Client  # noqa: E402
 
 from nfvportal.celery import app  # noqa: E402
-from nfvportal.inventory.agent_archive import agent_archive  # noqa: E402
-from nfvportal.inventory.desired_states import device_reconcile  # noqa: E402
-from nfvportal.inventory.models import DesiredState  # noqa: E402
 from nfvportal.plugins.registry import registry  # noqa: E402
+from nfvportal.portal.fleet.agent_archive import agent_archive  # noqa: E402
+from nfvportal.portal.inventory.desired_states import device_reconcile  # noqa: E402
+from nfvportal.portal.inventory.models import DesiredState  # noqa: E402
 
 ROLE = "diskwatch.probe"
 

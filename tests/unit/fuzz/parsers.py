@@ -11,9 +11,10 @@ SEPARATOR = b"\xfe\xfd\xfc"
 MODULES = (
     "apps.chains.engine.openflow.codec", "apps.chains.engine.packets.resolution", "apps.chains.engine.plane.shim",
     "apps.chains.engine.streams.reassembler", "apps.cluster.agent.raft.codec", "apps.cluster.engine.routes.adjacency",
-    "apps.cluster.agent.raft.wire", "apps.cluster.engine.map_server", "nfvportal.linux.dns",
+    "apps.cluster.agent.raft.wire", "apps.cluster.engine.map_server", "nfvportal.datapath.linux.dns",
     "apps.wan.engine.name_book", "apps.wan.engine.packet_repair", "apps.wan.engine.subflow_packets",
-    "nfvportal.lib.probe_codec", "nfvportal.live.frames", "nfvportal.plane.bundles", "nfvportal.southbound.session",
+    "nfvportal.common.probe_codec", "nfvportal.portal.web.live.frames", "nfvportal.datapath.plane.bundles",
+    "nfvportal.portal.fleet.southbound.session",
 )  # fmt: skip
 KEY, PEER = bytes(32), "127.0.0.1:1"
 
@@ -25,7 +26,7 @@ def chain_frames(data):
     from apps.chains.engine.packets.resolution import resolution_of
     from apps.chains.engine.plane.shim import shim_decode
     from apps.chains.engine.streams.reassembler import Reassembler
-    from nfvportal.plane.bundles import frames_of
+    from nfvportal.datapath.plane.bundles import frames_of
 
     reassembler = Reassembler(is_inline=True)
     for at_us, frame in enumerate(data.split(SEPARATOR)):
@@ -41,8 +42,8 @@ def wan_packets(data):
     """What a gateway reads of the packets that it forwards, of DNS replies, and of authentic probes."""
     from apps.wan.engine import packet_repair, subflow_packets, unacknowledged
     from apps.wan.engine.name_book import NameBook
-    from nfvportal.lib import probe_codec
-    from nfvportal.linux import dns
+    from nfvportal.common import probe_codec
+    from nfvportal.datapath.linux import dns
 
     with contextlib.suppress(ValueError):
         dns.answered_addresses(dns.address_query("a", 4), data)
@@ -61,7 +62,7 @@ def control_messages(data):
     from apps.chains.engine.openflow import codec
     from apps.cluster.agent.raft.codec import decode_message
     from apps.cluster.engine.routes import adjacency
-    from nfvportal.lib.errors import InvalidInputError
+    from nfvportal.common.errors import InvalidInputError
 
     with contextlib.suppress(InvalidInputError):
         codec.decode(data[:2] + len(data).to_bytes(2) + data[4:])
@@ -86,7 +87,7 @@ def _map_request(data):
     """A request that the leader accepts must be one that every member can apply."""
     from apps.cluster.engine.map_server import MapServer
     from apps.cluster.engine.raft.protocol import Entry, LogSnapshot, Propose
-    from nfvportal.lib.checks import object_of
+    from nfvportal.common.checks import object_of
 
     server = MapServer(LogSnapshot(0, 0, (PEER,), b""))
     list(server.apply([Entry(1, 1, b'"session"', None)], 0.0))
@@ -101,10 +102,10 @@ def _map_request(data):
 
 def websocket_frames(data):
     """What agents, the portal and browsers send each other."""
-    from nfvportal.lib import wire
-    from nfvportal.lib.errors import InvalidInputError
-    from nfvportal.live import frames
-    from nfvportal.southbound.session import Identity, Session
+    from nfvportal.common import wire
+    from nfvportal.common.errors import InvalidInputError
+    from nfvportal.portal.fleet.southbound.session import Identity, Session
+    from nfvportal.portal.web.live import frames
 
     session = Session(Identity("gw", frozenset({"wan.gateway"})), 0.0)
     session.start()
@@ -139,7 +140,7 @@ def seeds(name):
 
 
 def _wan_messages():
-    from nfvportal.lib.probe_codec import TAG_BYTES, Probe, encode_probe
+    from nfvportal.common.probe_codec import TAG_BYTES, Probe, encode_probe
 
     dns = bytes.fromhex(
         "0001 8180 0001 0001 0000 0000 016100 0001 0001 c00c 0001 0001 00000009 0004 0a000001"

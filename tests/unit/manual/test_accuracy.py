@@ -9,8 +9,8 @@ import pytest
 from apps.chains.engine.programs import parsing
 from apps.chains.formats.definition import Definition, MatchJson, NfJson
 from apps.slices.formats.request import FIELDS as SLICE_FIELDS
-from nfvportal.manual.pages import DOCS_DIR
 from nfvportal.plugins import AppManifest
+from nfvportal.portal.web.manual.pages import DOCS_DIR
 
 PAGES = [DOCS_DIR.parent / "README.md", *sorted(DOCS_DIR.rglob("*.md"))]
 # Generated from the parsers, and checked by test_reference.py.

@@ -8,9 +8,9 @@ from urllib.parse import unquote, urlsplit
 import pytest
 from markdown_it import MarkdownIt
 
-from nfvportal.manual import pages
-from nfvportal.manual.pages import DOCS_DIR, anchor_of, manual_files, manual_page, manual_search
-from nfvportal.manual.views import MOVED
+from nfvportal.portal.web.manual import pages
+from nfvportal.portal.web.manual.pages import DOCS_DIR, anchor_of, manual_files, manual_page, manual_search
+from nfvportal.portal.web.manual.views import MOVED
 from tests.support.people import session_client
 
 CHECKOUT = DOCS_DIR.parent

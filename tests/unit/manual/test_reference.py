@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from apps.chains.formats.chain_file import chain_file_read
-from nfvportal.inventory.csv_exchange import columns_of
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.tables.csv_exchange import columns_of
 from tests import CHECKOUT
 from tests.support.people import token_make
 from tests.support.waiting import PATIENCE_S

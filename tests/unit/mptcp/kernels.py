@@ -3,7 +3,7 @@
 import pytest
 
 from apps.mptcp import engine
-from nfvportal.plane.jit.builds import wait_until_ready
+from nfvportal.datapath.plane.jit.builds import wait_until_ready
 
 
 @pytest.fixture(scope="session", autouse=True)

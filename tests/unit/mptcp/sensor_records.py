@@ -8,7 +8,7 @@ from apps.mptcp.engine.packets.records import PacketRecords
 from apps.mptcp.models import AssociationDomain
 from apps.mptcp.services.live_association import domain_associate
 from apps.mptcp.services.samples import sensor_samples_ingest
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 from tests.support.mptcp_packets import Segment
 from tests.support.mptcp_scene import capture_of
 

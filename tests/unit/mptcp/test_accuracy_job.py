@@ -4,7 +4,7 @@ import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 
 from apps.mptcp.engine.answers.accuracy import packets_needed
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.mptcp_scene import capture_of, whole
 from tests.support.people import token_client
 

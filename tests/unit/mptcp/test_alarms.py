@@ -14,9 +14,9 @@ from apps.mptcp.services.alarms import loss_report
 from apps.mptcp.services.live_association import domain_associate
 from apps.mptcp.services.record_log import log_append
 from apps.mptcp.services.samples import sensor_samples_ingest
-from nfvportal.alarms import services
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import alarm_data, open_alarms
+from nfvportal.portal.alarms import services
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import alarm_data, open_alarms
 from tests.support.devices import device_id
 from tests.support.mptcp_packets import ACK, SYN, Segment, add_addr, dss, fastclose, join_syn
 from tests.support.mptcp_rows import gateway_make

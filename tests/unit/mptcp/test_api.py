@@ -7,7 +7,7 @@ from django.test import Client
 
 from apps.mptcp.models import AssociationDomain, ChangeLog, Connection, Observer
 from apps.mptcp.services.samples import observer_make
-from nfvportal.inventory.models import Device, Interface, Link
+from nfvportal.portal.inventory.models import Device, Interface, Link
 from tests.support.mptcp_rows import connections_make, gateway_make
 from tests.support.mptcp_scene import SceneConnection, whole
 from tests.support.people import token_client

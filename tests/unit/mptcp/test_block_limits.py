@@ -4,9 +4,9 @@ import pytest
 
 from apps.mptcp.models import Verdict
 from apps.mptcp.tasks import expire
-from nfvportal.interfaces.contract import Caller, StateConflictError
-from nfvportal.interfaces.services import action_run
-from nfvportal.inventory.models import Device, Interface
+from nfvportal.portal.interfaces.contract import Caller, StateConflictError
+from nfvportal.portal.interfaces.services import action_run
+from nfvportal.portal.inventory.models import Device, Interface
 from tests.support.mptcp_rows import connections_make, gateway_make
 from tests.support.mptcp_scene import whole
 

@@ -11,10 +11,10 @@ from django.utils import timezone
 from apps.mptcp.models import Capture
 from apps.mptcp.services.captures import capture_open, captures_retain, captures_share
 from apps.mptcp.services.uploads import captures_dir
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import JobHandle, run_job
-from nfvportal.servers.storage.options import storage_entry
-from nfvportal.supervise.paths import Paths
+from nfvportal.environment.paths import Paths
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import JobHandle, run_job
+from nfvportal.portal.runtime.servers.storage.options import storage_entry
 from tests.support.mptcp_scene import capture_of, whole
 from tests.support.people import token_client
 from tests.unit.mptcp.uploads import URL, read, uploaded

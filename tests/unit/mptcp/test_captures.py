@@ -12,8 +12,8 @@ from django.test import Client
 
 from apps.mptcp.models import Capture, Connection, Subflow
 from apps.mptcp.services.uploads import CaptureUploadHandler, DiskFullError, captures_dir
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.mptcp_scene import SceneConnection, capture_of, whole
 from tests.support.people import session_client, token_client
 from tests.unit.mptcp.uploads import URL, read, uploaded

@@ -4,8 +4,8 @@ import pytest
 
 from apps.mptcp.models import Subscription
 from apps.mptcp.specs import collector_spec, sensor_spec
-from nfvportal.accounts.sealing import unseal
-from nfvportal.inventory.models import Device
+from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.inventory.models import Device
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected
 from tests.support.people import session_client
 

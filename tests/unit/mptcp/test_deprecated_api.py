@@ -9,9 +9,9 @@ from django.test import Client
 from apps.mptcp.models import AssociationDomain, Connection, Subflow
 from apps.mptcp.selectors import mptcp_snapshot
 from apps.mptcp.services.alarms import loss_report
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_report, alarms_clear_where
-from nfvportal.inventory.models import Site
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_report, alarms_clear_where
+from nfvportal.portal.inventory.models import Site
 from tests.support.alarms import alarm_make
 from tests.support.mptcp_rows import connections_make, gateway_make
 from tests.support.mptcp_scene import whole

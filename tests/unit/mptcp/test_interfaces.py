@@ -7,10 +7,10 @@ from apps.mptcp.agent.enforcer import parse_enforcer_spec
 from apps.mptcp.models import ChangeLog, Connection, Verdict
 from apps.mptcp.services.join_events import EVENTS_PER_WINDOW
 from apps.mptcp.tasks import expire
-from nfvportal.events.models import Event
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Device, Site
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.devices import desired_spec
 from tests.support.interfaces import act, check_event, query, undo
 from tests.support.mptcp_rows import connections_make, gateway_make

@@ -22,7 +22,7 @@ from apps.mptcp.services.captures import capture_delete
 from apps.mptcp.services.live_association import domain_associate
 from apps.mptcp.services.samples import sensor_samples_ingest
 from apps.mptcp.services.verdicts import verdict_create, verdict_undo
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.devices import device_id
 from tests.support.live import assert_stream_consistent, follow
 from tests.support.mptcp_rows import gateway_make

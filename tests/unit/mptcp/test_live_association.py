@@ -15,7 +15,7 @@ from apps.mptcp.services.leases import LOCK_CLASS
 from apps.mptcp.services.live_association import domain_associate
 from apps.mptcp.services.record_log import log_append, log_entries, log_last
 from apps.mptcp.services.samples import sensor_samples_ingest
-from nfvportal.inventory.models import Device, DeviceKind, Site
+from nfvportal.portal.inventory.models import Device, DeviceKind, Site
 from tests.support.mptcp_scene import SceneConnection
 from tests.unit.mptcp.sensor_records import records_of, seen
 

@@ -10,10 +10,10 @@ from django.utils import timezone
 from apps.mptcp import overview
 from apps.mptcp.models import Capture, Connection, Observer, Sensor
 from apps.mptcp.services.verdicts import verdict_create
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.inventory.enrolment import device_enrol
-from nfvportal.inventory.models import Device, Interface, Site
-from nfvportal.inventory.services import device_token_rotate
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.inventory.enrolment import device_enrol
+from nfvportal.portal.inventory.models import Device, Interface, Site
+from nfvportal.portal.inventory.services import device_token_rotate
 from tests.support.devices import desired_spec
 from tests.support.mptcp_rows import connections_make, gateway_make
 from tests.support.mptcp_scene import whole

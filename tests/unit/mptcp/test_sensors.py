@@ -6,8 +6,8 @@ import pytest
 from django.test import Client
 
 from apps.mptcp.models import Sensor
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.models import Interface
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import Interface
 from tests.support.devices import desired_spec
 from tests.support.mptcp_rows import gateway_make
 from tests.support.people import token_client

@@ -11,9 +11,9 @@ from apps.mptcp.agent.enforcer import parse_enforcer_spec
 from apps.mptcp.models import Connection, Verdict
 from apps.mptcp.services.connections import connections_gone
 from apps.mptcp.services.verdicts import verdicts_expire, verdicts_follow
-from nfvportal.audit.models import AuditEntry
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import DesiredState, Device
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import DesiredState, Device
 from tests.support.devices import desired_spec
 from tests.support.mptcp_rows import connections_make, gateway_make
 from tests.support.mptcp_scene import SceneConnection, whole

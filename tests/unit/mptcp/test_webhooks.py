@@ -9,8 +9,8 @@ from django.utils import timezone
 
 from apps.mptcp.models import ChangeLog, Subscription
 from apps.mptcp.services.webhooks import changes_deliver
-from nfvportal.accounts.sealing import seal
-from nfvportal.notices.webhooks import signature
+from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.notices.webhooks import signature
 from tests.support.people import token_client
 from tests.support.receivers import DRIP, Listener
 from tests.support.receivers import listener as listener

@@ -16,9 +16,9 @@ from apps.mptcp.models import AssociationDomain, Connection
 from apps.mptcp.services.leases import LOCK_CLASS, domain_lease
 from apps.mptcp.services.record_log import log_last
 from apps.mptcp.services.samples import domains_sweep, sensor_samples_ingest
-from nfvportal.inventory.models import Device, DeviceKind, Site
-from nfvportal.supervise.tether import tether
-from nfvportal.workers.queues import QUEUES
+from nfvportal.plugins.queues import QUEUES
+from nfvportal.portal.inventory.models import Device, DeviceKind, Site
+from nfvportal.server.tether import tether
 from tests import CHECKOUT
 from tests.support.mptcp_scene import SceneConnection
 from tests.support.services import Servers, _test_database_url, _wait_for_line

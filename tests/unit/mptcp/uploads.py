@@ -5,7 +5,7 @@ from typing import Any
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.test import Client
 
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.jobs.runner import run_job
 
 URL = "/api/v1/mptcp/captures/"
 Answer = dict[str, Any]

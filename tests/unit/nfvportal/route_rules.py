@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from nfvportal.accounts.access import Role
+from nfvportal.portal.accounts.access import Role
 
 
 @dataclass(frozen=True, slots=True)

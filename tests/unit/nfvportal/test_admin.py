@@ -6,9 +6,9 @@ from django.contrib.auth.models import User
 from django.test import Client, RequestFactory
 
 from apps.cluster.models import Cluster
-from nfvportal.accounts.read_only import ReadOnlyAdmin
-from nfvportal.audit.models import AuditEntry
-from nfvportal.notices.models import Recipient
+from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.notices.models import Recipient
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HISTORY = {"events.event", "inventory.desiredstate", "jobs.job", "wan.failoverevent", "wan.mapepoch"}

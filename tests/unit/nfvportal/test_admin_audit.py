@@ -11,13 +11,13 @@ from django.test import Client
 
 from apps.chains.models import NfType
 from apps.wan.models import SitePair
-from nfvportal.accounts.access import sites_of
-from nfvportal.accounts.models import ApiToken
-from nfvportal.accounts.read_only import ReadOnlyAdmin
-from nfvportal.accounts.services import api_token_authenticate, api_token_create
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface, Link, Site
+from nfvportal.portal.accounts.access import sites_of
+from nfvportal.portal.accounts.models import ApiToken
+from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.accounts.services import api_token_authenticate, api_token_create
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link, Site
 from tests.support.people import session_client
 from tests.support.web import user_make
 

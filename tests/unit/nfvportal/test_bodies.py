@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.rest import bodies
-from nfvportal.rest.bodies import HELD_BYTES, Message, PromptBodies, Receive, Send
+from nfvportal.portal.web.rest import bodies
+from nfvportal.portal.web.rest.bodies import HELD_BYTES, Message, PromptBodies, Receive, Send
 
 
 class Request:

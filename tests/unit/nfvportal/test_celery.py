@@ -11,16 +11,16 @@ from django.db import OperationalError, connection, transaction
 from django.db.models import F
 
 from nfvportal.celery import DATABASE_RETRIES, app, celery_make
-from nfvportal.events.models import Event
-from nfvportal.events.services import REACTION_TIMEOUT, event_publish, events_sweep
-from nfvportal.health.heartbeats import valkey
-from nfvportal.inventory.models import Device, DeviceMark, Site
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.services import job_start
+from nfvportal.plugins.queues import QUEUES
 from nfvportal.plugins.registry import registry
-from nfvportal.supervise.processes import worker_specs
-from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S, skip_restore_after_loss
-from nfvportal.workers.queues import QUEUES
+from nfvportal.portal.base.broker import VISIBILITY_TIMEOUT_S, skip_restore_after_loss
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.services import REACTION_TIMEOUT, event_publish, events_sweep
+from nfvportal.portal.inventory.models import Device, DeviceMark, Site
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.runtime.health.heartbeats import valkey
+from nfvportal.server.processes import worker_specs
 from tests import CHECKOUT
 from tests.support.people import token_client
 from tests.support.services import WORKER_NAME

@@ -11,8 +11,8 @@ from unittest import mock
 
 import pytest
 
-import nfvportal.conf
-from nfvportal.conf.configuration import ENVIRONMENT_ONLY
+import nfvportal.environment
+from nfvportal.environment.configuration import ENVIRONMENT_ONLY
 from nfvportal.plugins import Setting
 from nfvportal.plugins.registry import registry
 from tests import CHECKOUT
@@ -30,11 +30,11 @@ def start(tmp_path):
             content = (content if isinstance(content, str) else json.dumps(content, indent=1)).encode()
         (tmp_path / "settings.json").write_bytes(content)
         with mock.patch.dict(os.environ, {"NFV_STATE_DIR": str(tmp_path), **environment}, clear=True):
-            module = type(sys)("nfvportal.conf.configuration")
-            exec((CHECKOUT / "nfvportal/conf/configuration.py").read_text(), vars(module))
+            module = type(sys)("nfvportal.environment.configuration")
+            exec((CHECKOUT / "nfvportal/environment/configuration.py").read_text(), vars(module))
             with (
                 mock.patch.dict(sys.modules, {module.__name__: module}),
-                mock.patch.object(nfvportal.conf, "configuration", module),
+                mock.patch.object(nfvportal.environment, "configuration", module),
             ):
                 module.setting("NFV_APPS")  # the registry, which reads it, is cached in this process
                 return SimpleNamespace(**runpy.run_path(str(CHECKOUT / "nfvportal/settings.py")))
@@ -114,7 +114,7 @@ def test_the_environment_overrides_the_file_and_is_validated(start):
 def test_a_broken_link_to_the_file_stops_the_start(tmp_path):
     (tmp_path / "settings.json").symlink_to(tmp_path / "missing")
     with pytest.raises(SystemExit, match=r"settings\.json: cannot be read"):
-        nfvportal.conf.configuration.read_settings_file(tmp_path / "settings.json")
+        nfvportal.environment.configuration.read_settings_file(tmp_path / "settings.json")
 
 
 def test_documented_and_released_settings_are_known(start):

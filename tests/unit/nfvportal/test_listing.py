@@ -4,8 +4,8 @@ import pytest
 from django.template.loader import render_to_string
 from django.test import RequestFactory
 
-from nfvportal.inventory.models import Site
-from nfvportal.pages.listing import Choice, Column, listing_of
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 COLUMNS = [Column("Name", "name", "name"), Column("Latitude", "north", "latitude"), Column("Note")]
 TITLES = Choice("Title", "title", "title", {"Even": "Even", "Odd": "Odd"})

@@ -15,12 +15,12 @@ from apps.chains.formats.definition import definition_parse
 from apps.chains.models import Chain
 from apps.mptcp.models import AssociationDomain, Connection
 from apps.wan.models import SitePair
-from nfvportal.accounts.access import RANK, Role
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.models import Device, Site
-from nfvportal.jobs.models import Job
-from nfvportal.live.topics import TOPICS
+from nfvportal.portal.accounts.access import RANK, Role
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.web.live.topics import TOPICS
 from nfvportal.routing import websocket_urlpatterns
 from tests.support.live import Follower, connect, follow
 from tests.support.people import session_client, token_make

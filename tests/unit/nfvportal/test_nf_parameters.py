@@ -3,7 +3,7 @@
 import pytest
 from jsonschema import Draft202012Validator
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.nf_parameters import checked_params, checked_schema
 
 PORT = {"type": "integer", "minimum": 1, "maximum": 80}

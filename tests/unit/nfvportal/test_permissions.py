@@ -46,21 +46,21 @@ from apps.wan.models import (
     history,
     lan,
 )
-from nfvportal.accounts.access import RANK, Role
-from nfvportal.accounts.models import ApiToken, SiteLimit
-from nfvportal.accounts.sealing import seal
-from nfvportal.accounts.services import api_token_create
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.models import AuditEntry
-from nfvportal.automation import models as automation
-from nfvportal.config.models import ChangeSet, ConfigRun
-from nfvportal.config.section import SystemActor
-from nfvportal.interfaces.models import ActionRun
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.jobs.models import Job
-from nfvportal.netbox.models import Source
-from nfvportal.notices.models import Notice, Recipient, Silence
-from nfvportal.notices.services import silence_save
+from nfvportal.portal.accounts.access import RANK, Role
+from nfvportal.portal.accounts.models import ApiToken, SiteLimit
+from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.accounts.services import api_token_create
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.automation import models as automation
+from nfvportal.portal.config.models import ChangeSet, ConfigRun
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.section import SystemActor
+from nfvportal.portal.interfaces.models import ActionRun
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.notices.models import Notice, Recipient, Silence
+from nfvportal.portal.notices.services import silence_save
 from tests.support.alarms import alarm_make
 from tests.support.consensus import client_make
 from tests.support.demo import failed_event, failover_make

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from nfvportal.celery import app
-from nfvportal.workers.broker import VISIBILITY_TIMEOUT_S, skip_empty_redelivery
+from nfvportal.portal.base.broker import VISIBILITY_TIMEOUT_S, skip_empty_redelivery
 
 OWN_KEYS = {"unacked_index_key": "test-unacked-index", "unacked_mutex_key": "test-unacked-mutex"}
 

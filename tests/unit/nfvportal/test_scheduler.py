@@ -7,9 +7,9 @@ import pytest
 from django.db import connection, transaction
 
 from nfvportal.celery import celery_make
-from nfvportal.jobs import conditions
-from nfvportal.jobs.models import Job
-from nfvportal.workers import idle_tasks, scheduler
+from nfvportal.portal.jobs import conditions
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.runtime import idle_tasks, scheduler
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -12,7 +12,7 @@ from websockets.asyncio.server import serve
 from nfvportal.agent import join
 from nfvportal.agent.portal import Portal
 from nfvportal.agent.portal_routes import NetworkPath
-from nfvportal.netbox.client import Client as NetBoxClient
+from nfvportal.portal.config.netbox.client import Client as NetBoxClient
 from nfvportal.sdk import Client
 from tests import CHECKOUT
 

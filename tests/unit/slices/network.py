@@ -11,9 +11,9 @@ from apps.chains.services import apply_job
 from apps.slices.models import Slice
 from apps.slices.services import admission, lifecycle
 from apps.wan.models import LinkLatest, LinkState, WanLink
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState
-from nfvportal.jobs import services as jobs
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState
+from nfvportal.portal.jobs import services as jobs
 from tests.support.chains import box_make
 from tests.unit.wan.reservations import confirm_reservations
 

@@ -13,7 +13,7 @@ from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_save
 from apps.slices.services.network import RejectedError
 from apps.wan.models import GatewayRouting, LinkLatest, LinkState
-from nfvportal.inventory.models import Link
+from nfvportal.portal.inventory.models import Link
 from tests.support.chains import PARAMS, box_make
 from tests.support.interfaces import act, query
 from tests.unit.slices.network import MONITOR, RTT_MS, create, links_measure, request, reserved, settle

@@ -8,7 +8,7 @@ from apps.slices.models import Assurance
 from apps.slices.selectors import slice_list, slice_metrics, slice_months, slice_status
 from apps.slices.services.assurance import slices_assure
 from apps.slices.services.network import query
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.models import Alarm
 from tests.unit.slices.network import booked, create, settle
 
 pytestmark = pytest.mark.django_db

@@ -3,8 +3,8 @@
 import pytest
 
 from apps.wan.models import Reservation
-from nfvportal.inventory.models import Device
-from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
+from nfvportal.datapath.linux.trace_records import Packet, Trace, TraceEvent
+from nfvportal.portal.inventory.models import Device
 from tests.support.explained import answer_of, answering, explained, subjects
 from tests.unit.slices.network import create
 

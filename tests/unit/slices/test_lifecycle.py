@@ -6,9 +6,9 @@ from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_delete, slice_replan, slice_save
 from apps.slices.services.network import RejectedError
 from apps.wan.models import LinkLatest, LinkState
-from nfvportal.events.models import Event
-from nfvportal.interfaces.contract import StateConflictError
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.contract import StateConflictError
 from tests.support.chains import runnable
 from tests.support.interfaces import act, check_event
 from tests.unit.slices.network import MONITOR, advance, booked, create, settle

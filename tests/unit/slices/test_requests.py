@@ -9,10 +9,10 @@ import pytest
 from apps.slices.formats.request import FIELDS, request_parse
 from apps.slices.models import Slice
 from apps.wan.models import LinkLatest
-from nfvportal.conf.layout import IMPORT_ROOT
-from nfvportal.config.services import config_diff
-from nfvportal.inputs.documents import read_document
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import read_document
+from nfvportal.common.layout import IMPORT_ROOT
+from nfvportal.portal.config.services import config_diff
 from tests.support.configuration import apply, assert_no_change, rejected, traces
 from tests.support.interfaces import act, query, undo
 from tests.support.people import session_client

@@ -6,8 +6,8 @@ from apps.chains.models import Chain, ManagedChain
 from apps.slices.api.serializers import SliceSerializer
 from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_save
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device
 from tests.support.chains import deployed, runnable
 from tests.unit.slices.form import submit
 from tests.unit.slices.network import MONITOR, create

@@ -7,9 +7,9 @@ import pytest
 from apps.slices.formats.request import request_parse
 from apps.slices.formats.window import window_of
 from apps.slices.models import Slice
-from nfvportal.config.bundle import bundle_read
-from nfvportal.config.services import config_apply, config_diff
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.bundle import bundle_read
+from nfvportal.portal.config.services import config_apply, config_diff
 from tests.support.people import session_client
 from tests.unit.slices.network import request
 

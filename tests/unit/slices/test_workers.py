@@ -10,10 +10,10 @@ from django.db import connection
 from apps.chains.models import ManagedChain
 from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_delete, slice_save, slices_lock
-from nfvportal.inventory.desired_states import devices_reconcile
-from nfvportal.inventory.models import DesiredState
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.models import DesiredState
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.examples import repetitions
 from tests.support.interfaces import query
 from tests.unit.chains.mock_agents import Agents

@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 
 from apps.wan.models import MapEpoch, SitePair, VirtualSubnet, WanLink
-from nfvportal.accounts.sealing import seal
-from nfvportal.inventory.bulk import grown_tables_analyze
-from nfvportal.inventory.desired_states import roles_mark
-from nfvportal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.inventory.bulk import grown_tables_analyze
+from nfvportal.portal.inventory.desired_states import roles_mark
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 
 PROVIDERS = ("fiber", "dsl")
 HUB_COUNT = 2

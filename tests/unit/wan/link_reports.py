@@ -6,9 +6,9 @@ from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import LinkLatest, LinkState, WanLink
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.services import event_publish
-from nfvportal.inventory.models import Device
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.inventory.models import Device
 
 
 def _say(state: str, *links: str, direction: str = "") -> None:

@@ -16,9 +16,9 @@ from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.role_host import HostedContext
 from nfvportal.agent.spool import Spool
 from nfvportal.agent.telemetry import Telemetry
-from nfvportal.inventory.samples import samples_ingest
-from nfvportal.inventory.sessions import Delivery
-from nfvportal.inventory.summaries import summaries_queue, summaries_store
+from nfvportal.portal.fleet.samples import samples_ingest
+from nfvportal.portal.fleet.sessions import Delivery
+from nfvportal.portal.fleet.summaries import summaries_queue, summaries_store
 
 ROLE, LONG_AGO = "wan.gateway", datetime(2020, 1, 1, tzinfo=UTC)
 

@@ -6,7 +6,7 @@ from apps.wan.engine.delay_histogram import bucket_of
 from apps.wan.models import Reservation
 from apps.wan.specs.gateway import gateway_specs
 from apps.wan.tasks import ingest_gateway_samples
-from nfvportal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device
 
 
 def confirm_reservations(rtt_ms=10.0, sides="ab", names=None, **columns):

@@ -8,8 +8,8 @@ from django.utils import timezone
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile_state
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.people import session_client
 from tests.unit.wan.branches import device_make
 

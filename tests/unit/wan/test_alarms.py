@@ -10,9 +10,9 @@ from django.utils import timezone
 from apps.wan.models import LinkState, SitePair
 from apps.wan.services.pairs import pair_delete
 from apps.wan.tasks import reconcile, record_failover, record_restore
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Interface
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device, Interface
 from tests.support.demo import failed_event, restored_event
 from tests.unit.wan.branches import branches_make, headquarters_make
 from tests.unit.wan.link_reports import _agent_connects, _lasting, _measure, _say

@@ -18,8 +18,8 @@ from apps.wan.services.maps import map_set
 from apps.wan.services.pairs import pair_delete, pair_save
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, rollup
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Link, Site
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device, Link, Site
 from tests.support.demo import failover_make
 from tests.support.devices import device_id
 from tests.support.people import session_client, token_client

@@ -11,9 +11,9 @@ from apps.wan.models import LinkLatest, PeerLoss, SitePair, WanLink
 from apps.wan.selectors.report import month_report
 from apps.wan.services.peer_losses import losses_settle
 from apps.wan.tasks import record_reachability
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.notices.models import Silence
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.notices.models import Silence
 from tests.support.demo import failover_make, pairs_make
 from tests.support.people import session_client
 

@@ -5,7 +5,7 @@ import html
 import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 
-from nfvportal.inventory.models import Link, Site
+from nfvportal.portal.inventory.models import Link, Site
 from tests.support.people import session_client
 from tests.support.table_cases import CASES, two_sites
 from tests.support.workbooks import workbook

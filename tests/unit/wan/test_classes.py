@@ -12,8 +12,8 @@ from apps.wan.selectors.report import month_report
 from apps.wan.services.pairs import pair_fields_save
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile
-from nfvportal.inventory.models import Link
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Link
 
 pytestmark = pytest.mark.django_db
 

@@ -6,8 +6,8 @@ import pytest
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.specs.gateway import gateway_specs
-from nfvportal.config.services import config_apply
-from nfvportal.inventory.models import Device
+from nfvportal.portal.config.services import config_apply
+from nfvportal.portal.inventory.models import Device
 from tests.support.examples import repetitions
 from tests.system.walk.document import document
 from tests.system.walk.state import BACKUP, BACKUP_ADDRESS, FIRST, SITES, uplink_ends

@@ -6,8 +6,8 @@ from django.test.utils import CaptureQueriesContext
 
 from apps.wan.models import SitePair, Standby, WanLink
 from apps.wan.specs.gateway import gateway_spec
-from nfvportal.config.services import config_apply
-from nfvportal.inventory.models import Device
+from nfvportal.portal.config.services import config_apply
+from nfvportal.portal.inventory.models import Device
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected
 from tests.unit.wan.branches import branches_make, headquarters_make
 

@@ -4,8 +4,8 @@ import pytest
 
 from apps.wan.models import SitePair
 from apps.wan.services.pairs import pair_delete
-from nfvportal.inventory.csv_exchange import CSV_TABLES, table_import, table_read, table_to_csv
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.tables.csv_exchange import CSV_TABLES, table_import, table_read, table_to_csv
 
 pytestmark = pytest.mark.django_db
 

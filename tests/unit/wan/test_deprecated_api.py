@@ -4,8 +4,8 @@ import pytest
 from django.utils import timezone
 
 from apps.wan.models import WanLink
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.models import AuditEntry
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.models import AuditEntry
 from tests.support.alarms import alarm_make
 from tests.support.demo import failover_make
 from tests.support.people import token_client

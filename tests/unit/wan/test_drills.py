@@ -10,8 +10,8 @@ from apps.wan.models import Drill, FailoverEvent, SitePair, WanLink
 from apps.wan.services.drills import drill_cancel, drill_plan
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile, record_failover, record_restore
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device
 from tests.support.demo import failed_event, restored_event
 from tests.support.people import token_client
 from tests.unit.wan.link_reports import _lasting, _say

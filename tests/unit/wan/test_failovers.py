@@ -31,8 +31,8 @@ from apps.wan.tasks import (
     record_failover,
     record_restore,
 )
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Link
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device, Link
 from tests.support.demo import failed_event, failover_make, restored_event
 from tests.support.examples import examples
 from tests.unit.wan.branches import branches_make, headquarters_make

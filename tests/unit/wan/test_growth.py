@@ -26,18 +26,18 @@ from apps.wan.services.pairs import Subnet, subnets_check
 from apps.wan.services.reports import link_states_of
 from apps.wan.specs.gateway import gateway_spec
 from nfvportal.agent.outbox import Outbox
-from nfvportal.audit.models import AuditEntry
-from nfvportal.events.models import Event
-from nfvportal.inventory import desired_states
-from nfvportal.inventory.csv_exchange import table_import
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.enrolment import enrolment_find
-from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Link, Site
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.jobs.services import job_cancel
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory import desired_states
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.enrolment import enrolment_find
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, Link, Site
+from nfvportal.portal.inventory.tables.csv_exchange import table_import
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
+from nfvportal.portal.jobs.services import job_cancel
 from tests.support.demo import pairs_make
 from tests.support.devices import desired_spec
 from tests.support.people import session_client

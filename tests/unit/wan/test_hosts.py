@@ -13,9 +13,9 @@ from apps.wan.models import TunnelEnd, WanLink
 from apps.wan.models.history import DeniedConnection, LanHost
 from apps.wan.models.lan import LanSettings, ZonePolicy
 from apps.wan.tasks import prune_hosts
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
 from tests.unit.wan.shop_lan import MAC, add, change, device, lan_of, page_of, samples

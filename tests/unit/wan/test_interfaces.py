@@ -11,10 +11,10 @@ from apps.wan.events import LINK_STATES
 from apps.wan.models import SitePair
 from apps.wan.selectors import map_get, subflow_list
 from apps.wan.tasks import ingest_gateway_samples, reconcile
-from nfvportal.events.models import Event
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Device, Site
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.interfaces import act, check_event, query, undo
 from tests.support.people import session_client
 from tests.unit.wan.link_reports import _measure, _say, spec

@@ -14,11 +14,11 @@ from apps.wan.services.branches import Uplink, branch_add
 from apps.wan.services.pairs import pair_fields_save
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile, reconcile_state
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import DesiredState, Device, Interface, Link
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.supervise import prepare
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link
+from nfvportal.server import prepare
 from tests.unit.wan.branches import headquarters_make
 
 pytestmark = pytest.mark.django_db

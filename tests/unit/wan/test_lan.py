@@ -12,10 +12,10 @@ from apps.wan.models import SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.lan import LanNetwork, LanReport, UsageHour
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.specs.hosts import host_spec
-from nfvportal.alarms.models import Alarm
-from nfvportal.config.services import config_export
-from nfvportal.inventory.desired_states import devices_reconcile
-from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Link, Site
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.config.services import config_export
+from nfvportal.portal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, Link, Site
 from tests.support.configuration import apply, assert_no_change
 from tests.support.people import session_client
 from tests.unit.wan.branches import device_make

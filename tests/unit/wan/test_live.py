@@ -25,8 +25,8 @@ from apps.wan.tasks import (
     refresh_agents,
     refresh_faults,
 )
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 from tests.support.demo import failed_event, pairs_make, restored_event
 from tests.support.devices import device_id
 from tests.support.live import Follower, assert_stream_consistent, follow

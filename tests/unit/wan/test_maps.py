@@ -15,10 +15,10 @@ from apps.wan.models import LinkState, MapEpoch, SitePair, VirtualSubnet, WanLin
 from apps.wan.services import maps
 from apps.wan.services.maps import map_replan, map_set
 from apps.wan.tasks import reconcile, record_failover, record_restore
-from nfvportal.audit.models import AuditEntry
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 from tests.support.demo import failed_event, restored_event
 from tests.support.devices import desired_spec
 from tests.support.examples import examples

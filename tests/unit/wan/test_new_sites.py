@@ -9,8 +9,8 @@ from django.test import Client
 from apps.wan.models import SitePair
 from apps.wan.services.branches import site_add
 from apps.wan.specs.gateway import described_pairs, pair_problem
-from nfvportal.inventory.enrolment import device_enrol, enrolment_open
-from nfvportal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.enrolment import device_enrol, enrolment_open
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from tests.support.people import session_client
 
 pytestmark = pytest.mark.django_db

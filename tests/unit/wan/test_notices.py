@@ -7,11 +7,11 @@ from django.utils import timezone
 
 from apps.wan.models import LinkState, WanLink
 from apps.wan.tasks import reconcile
-from nfvportal.alarms.tasks import sweep
-from nfvportal.inventory.models import Link
-from nfvportal.notices.models import Notice, Recipient
-from nfvportal.notices.services import notice_send
-from nfvportal.notices.tasks import sweep as notices_sweep
+from nfvportal.portal.alarms.tasks import sweep
+from nfvportal.portal.inventory.models import Link
+from nfvportal.portal.notices.models import Notice, Recipient
+from nfvportal.portal.notices.services import notice_send
+from nfvportal.portal.notices.tasks import sweep as notices_sweep
 from tests.support.receivers import Mailbox, text_of
 from tests.support.receivers import mailbox as mailbox
 from tests.unit.wan.branches import branches_make, headquarters_make

@@ -10,8 +10,8 @@ from apps.wan import overview
 from apps.wan.models import LinkLatest, LinkState, WanLink
 from apps.wan.services.minutes import minutes_roll_up
 from apps.wan.services.samples import LINK_COLUMNS, samples_copy
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.inventory.models import Site
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.inventory.models import Site
 from tests.support.demo import failover_make, pairs_make
 from tests.support.web import user_make
 

@@ -10,8 +10,8 @@ from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
 from apps.wan.services.pairs import pair_delete, pair_save
 from apps.wan.specs.gateway import gateway_spec
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.models import Device, DeviceMark, Link
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import Device, DeviceMark, Link
 from tests.support.demo import failover_make
 from tests.support.devices import desired_spec
 from tests.support.people import session_client, token_client

@@ -8,9 +8,9 @@ from django.utils import timezone
 
 from apps.wan.models import SitePair
 from apps.wan.tasks import record_repair
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarms_sweep
-from nfvportal.events.services import event_publish
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarms_sweep
+from nfvportal.portal.events.services import event_publish
 
 pytestmark = pytest.mark.django_db
 

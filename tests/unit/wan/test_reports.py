@@ -19,8 +19,8 @@ from apps.wan.tasks import (
     refresh_agents,
     refresh_faults,
 )
-from nfvportal.events.models import Event
-from nfvportal.live.publish import encode
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.web.live.publish import encode
 from tests.support.demo import failed_event
 from tests.support.devices import device_id
 from tests.support.examples import examples

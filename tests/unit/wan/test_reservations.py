@@ -11,9 +11,9 @@ from django.utils import timezone
 
 from apps.wan.models import Reservation
 from apps.wan.tasks import delete_released
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.models import Link, Site
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.models import Link, Site
 from tests.support.interfaces import act, query, undo
 from tests.support.people import session_client
 from tests.unit.wan.link_reports import _measure, _say, spec

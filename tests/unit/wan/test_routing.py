@@ -10,9 +10,9 @@ from apps.wan.models import BgpNeighbour, SitePair
 from apps.wan.services.pairs import Subnet, pair_delete, pair_save
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile_state
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, DeviceMark, Link
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device, DeviceMark, Link
 from tests.support.people import session_client
 from tests.unit.wan.branches import branches_make, headquarters_make
 from tests.unit.wan.shop_lan import post

@@ -24,7 +24,7 @@ from apps.wan.services.samples import (
     samples_copy,
 )
 from apps.wan.tasks import partitions, rollup
-from nfvportal.jobs.retention import RETENTION
+from nfvportal.portal.jobs.retention import RETENTION
 
 pytestmark = pytest.mark.django_db
 NOON = datetime(2026, 3, 10, 12, 0, tzinfo=UTC)

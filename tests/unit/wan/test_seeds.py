@@ -8,13 +8,13 @@ import pytest
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.models import MapEpoch, SitePair, VirtualSubnet, WanLink
 from apps.wan.seeds import seed_demo as wan_seed
-from nfvportal.accounts.sealing import unseal
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.models import DesiredState, Device, Interface, Link, Site
-from nfvportal.inventory.seeds import seed_demo
-from nfvportal.inventory.services import device_authenticate
 from nfvportal.lab.topology import load_topology
 from nfvportal.lab.traffic.flows import parse_flows
+from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link, Site
+from nfvportal.portal.inventory.seeds import seed_demo
+from nfvportal.portal.inventory.services import device_authenticate
 from tests.support.devices import desired_spec
 
 pytestmark = pytest.mark.django_db

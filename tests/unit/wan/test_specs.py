@@ -11,9 +11,9 @@ from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.specs.gateway import PROBES_PER_S, gateway_spec, probe_interval_ms
 from apps.wan.specs.hosts import host_spec, traffic_spec
-from nfvportal.inventory.desired_states import devices_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface, Link
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link
 from tests.unit.wan.branches import branches_make, device_make, headquarters_make
 
 pytestmark = pytest.mark.django_db

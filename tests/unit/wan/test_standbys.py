@@ -20,13 +20,13 @@ from apps.wan.selectors.takeover import takeover_of
 from apps.wan.services.standbys import standby_add, standby_delete, standby_save
 from apps.wan.specs.gateway import gateway_spec, gateway_specs
 from apps.wan.tasks import reconcile_state, record_failover
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import Device, DeviceMark
-from nfvportal.inventory.reported_interfaces import interfaces_report
-from nfvportal.inventory.takeovers import NOT_READY, standby_alarms_sweep
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.reported_interfaces import interfaces_report
+from nfvportal.portal.fleet.takeovers import NOT_READY, standby_alarms_sweep
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import Device, DeviceMark
 from tests.support.demo import failed_event
 from tests.unit.wan.link_reports import _lasting
 

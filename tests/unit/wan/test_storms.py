@@ -12,16 +12,16 @@ from django.test.utils import CaptureQueriesContext
 from apps.wan.models import FailoverEvent, LinkLatest, MapEpoch
 from apps.wan.services import reactions
 from apps.wan.tasks import check_unreachable, reconcile
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarm_clear
-from nfvportal.events import bulk_reactions
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device, Site
-from nfvportal.inventory.samples import samples_ingest
-from nfvportal.inventory.sessions import Delivery, agent_events_store
-from nfvportal.inventory.standby import standbys_with
-from nfvportal.notices.words import sentence_of
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarm_clear
+from nfvportal.portal.events import bulk_reactions
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.samples import samples_ingest
+from nfvportal.portal.fleet.sessions import Delivery, agent_events_store
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.standby import standbys_with
+from nfvportal.portal.notices.words import sentence_of
 from tests.unit.wan.branches import branches_make, headquarters_make
 
 pytestmark = pytest.mark.django_db
@@ -84,7 +84,7 @@ def test_the_queries_do_not_grow_with_the_failures(monkeypatch):
 
 def test_the_sender_is_looked_up_once_for_all_its_events():
     deliveries = [failure(number, "hq-gw") for number in NUMBERS]
-    with patch("nfvportal.inventory.standby.standbys_with", wraps=standbys_with) as lookup:
+    with patch("nfvportal.portal.inventory.standby.standbys_with", wraps=standbys_with) as lookup:
         agent_events_store(deliveries)
     assert lookup.call_count == 1
 
@@ -123,7 +123,7 @@ def test_the_path_of_an_alarm_has_a_queue_of_its_own():
 def test_events_of_a_batch_that_fails_go_to_their_own_tasks(monkeypatch):
     sent = []
     monkeypatch.setattr(reactions, "gateway_events_record", lambda events: 1 / 0)
-    monkeypatch.setattr("nfvportal.events.services.app.send_task", lambda task, **_: sent.append(task))
+    monkeypatch.setattr("nfvportal.portal.events.services.app.send_task", lambda task, **_: sent.append(task))
     process([failure(1), failure(2)])
     assert sent == ["wan.record_failover"] * 2
     assert [row.pending_tasks for row in Event.objects.filter(type="wan.link_failed")] == [sent[:1]] * 2

@@ -15,8 +15,8 @@ from apps.wan.selectors.summaries import wan_metrics
 from apps.wan.services.minutes import minutes_pack
 from apps.wan.services.samples import latest_set
 from apps.wan.tasks import reconcile, rollup
-from nfvportal.health.heartbeats import valkey
-from nfvportal.inventory import leases
+from nfvportal.portal.fleet import leases
+from nfvportal.portal.runtime.health.heartbeats import valkey
 from tests.support.people import session_client
 from tests.unit.wan.reporting_gateway import ROLE, series
 from tests.unit.wan.reporting_gateway import start as start

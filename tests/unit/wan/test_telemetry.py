@@ -17,8 +17,8 @@ from apps.wan.selectors import CLASSES_FRESH, PROXY_FRESH, pair_snapshot
 from apps.wan.selectors.summaries import wan_snapshot
 from apps.wan.services.rows import GATEWAY, HOST, TRAFFIC, rows_of
 from apps.wan.tasks import ingest_gateway_samples, ingest_host_samples, ingest_traffic_samples
-from nfvportal.live.publish import encode
-from nfvportal.southbound.sample_rows import Batch
+from nfvportal.portal.fleet.southbound.sample_rows import Batch
+from nfvportal.portal.web.live.publish import encode
 from tests.support.devices import device_id
 from tests.support.examples import examples
 from tests.unit.wan.sample_columns import (

@@ -9,8 +9,8 @@ from django.db import connection
 from apps.wan.models import LinkState, WanLink
 from apps.wan.models.lan import LanSettings
 from apps.wan.tasks import reconcile
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.models import Link
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.models import Link
 from tests.support.demo import failover_make
 from tests.support.people import session_client
 from tests.unit.wan.reporting_gateway import start as start

@@ -14,12 +14,12 @@ from apps.wan.agent.tools.runner import Tools
 from apps.wan.engine.yielding_rate import YieldingRate
 from apps.wan.models.history import ToolRun
 from apps.wan.tasks import run_tool
-from nfvportal.accounts.models import SiteLimit
 from nfvportal.agent.capture_permission import captures_set
 from nfvportal.agent.recent_log import RecentLog, recent_lines
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.models import Link
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import Link
 from tests.support.people import session_client
 
 PATH = "/api/v1/wan/tool-runs/"

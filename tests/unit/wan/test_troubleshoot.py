@@ -15,11 +15,11 @@ from apps.wan.models.diagnoses import Diagnosis
 from apps.wan.selectors.summaries import pair_summaries
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.tasks import reconcile_state
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarms_sweep
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import DesiredState, Device, Link
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarms_sweep
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import DesiredState, Device, Link
 from tests.support.people import session_client
 from tests.unit.wan.link_reports import _agent_connects, _lasting, _say
 from tests.unit.wan.tunnel_reports import tell

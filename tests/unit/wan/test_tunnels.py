@@ -8,9 +8,9 @@ from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair, WanLink
 from apps.wan.selectors import link_data, wan_link_list
 from apps.wan.specs.gateway import gateway_spec
-from nfvportal.inventory.models import Device, DeviceMark, Interface, Link
-from nfvportal.inventory.services import fields_save
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device, DeviceMark, Interface, Link
+from nfvportal.portal.inventory.services import fields_save
 from tests.unit.wan.tunnel_reports import KEYS, tell
 
 pytestmark = pytest.mark.django_db

@@ -4,7 +4,7 @@ import pytest
 from django.test import Client
 
 from apps.wan.models import SitePair
-from nfvportal.testbed.services import lab_links
+from nfvportal.portal.demo.services import lab_links
 from tests.support.demo import pairs_make
 from tests.support.people import session_client
 

@@ -5,8 +5,8 @@ import time
 from django.utils import timezone
 
 from apps.wan.services.tunnels import tunnels_take
-from nfvportal.events.models import Event
-from nfvportal.inventory.models import Device
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.models import Device
 
 KEYS = {"gw-a": "a" * 43 + "=", "gw-b": "b" * 43 + "="}
 

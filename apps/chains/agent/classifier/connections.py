@@ -9,10 +9,10 @@ from functools import cache
 from typing import Final
 
 from apps.chains.formats.connections import MAX_LISTED, OpenConnection, OpenConnections
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.conntrack import TCP_ESTABLISHED, connections, table_fill
-from nfvportal.linux.route_lookup import NOT_FORWARDED, RouteLookup
-from nfvportal.linux.trace_records import Packet
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.conntrack import TCP_ESTABLISHED, connections, table_fill
+from nfvportal.datapath.linux.route_lookup import NOT_FORWARDED, RouteLookup
+from nfvportal.datapath.linux.trace_records import Packet
 
 WITHIN_S: Final = 5.0
 _NAMES: Final = {1: "icmp", 6: "tcp", 17: "udp", 58: "icmp"}

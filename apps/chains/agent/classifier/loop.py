@@ -31,12 +31,12 @@ from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES, Malformed, shim_decode
 from apps.chains.engine.streams.siblings import SiblingRoutes
 from apps.chains.formats.device_spec import ClassifierSpec, Trace, parse_classifier_spec
-from nfvportal.linux.confinement import Confinement
-from nfvportal.linux.descriptors import readable
-from nfvportal.plane.flow_table import SharedFlowTable, number_table
-from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket, give_back, receive
-from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
-from nfvportal.plane.waiting import Waiter
+from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.plane.flow_table import SharedFlowTable, number_table
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX, RingSocket, give_back, receive
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX, PacketSocket
+from nfvportal.datapath.plane.waiting import Waiter
 
 HELD_MAX: Final = 8192
 # While an epoch empties, frames wait in the ring for so long. Only then does Python hold them: it is slow.

@@ -22,7 +22,7 @@ from apps.chains.engine.packets.protocols import ACK, SYN, TCP, UDP
 from apps.chains.engine.streams.segments import Segment
 from apps.chains.engine.streams.siblings import SiblingRoutes
 from apps.chains.formats.device_spec import PathSpec, RuleSpec
-from nfvportal.plane.flow_table import SharedFlowTable, number_table
+from nfvportal.datapath.plane.flow_table import SharedFlowTable, number_table
 
 # Where packets of a path come in: they leave by the other side.
 INGRESS, EGRESS = 0, 1

@@ -19,10 +19,10 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from nfvportal.agent.ports import ports_of
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.agent.standby import election_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Link, Netlink
-from nfvportal.linux.syscalls import set_interface_up
-from nfvportal.linux.trace_records import Trace
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Link, Netlink
+from nfvportal.datapath.linux.syscalls import set_interface_up
+from nfvportal.datapath.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 LINKS_EVERY_S: Final = 0.2

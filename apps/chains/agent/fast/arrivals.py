@@ -19,10 +19,10 @@ from apps.chains.engine.plane.shim import (
     HEADER_BYTES,
     PATH_AT,
 )
-from nfvportal.plane.frame_ring import DONE as FRAMES_DONE
-from nfvportal.plane.frame_ring import frame_at, frame_size, give_back, leave_off, receive
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import (
+from nfvportal.datapath.plane.frame_ring import DONE as FRAMES_DONE
+from nfvportal.datapath.plane.frame_ring import frame_at, frame_size, give_back, leave_off, receive
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import (
     add64,
     fence,
     load8,
@@ -34,9 +34,9 @@ from nfvportal.plane.memory import (
     net32,
     store64,
 )
-from nfvportal.plane.records import Record, word
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.waiting import has_bell, ready_at, take_bell, time_us, wait
+from nfvportal.datapath.plane.records import Record, word
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.waiting import has_bell, ready_at, take_bell, time_us, wait
 
 LANE, MERGE, MIRROR = range(3)
 _KINDS: Final = 7

@@ -11,12 +11,12 @@ from apps.chains.agent.fast.connections import (
 from apps.chains.engine.nfs.connections import ANSWERED, CONFIRMED
 from apps.chains.engine.nfs.load_balancer import BACKENDS_MAX, TRIAL_US, backend_score, is_down
 from apps.chains.engine.packets.protocols import ACK, RST, SYN, TCP
-from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_find, flow_remove, key_crc
-from nfvportal.plane.headers import ASKED, BACK, PROTO, VERSION, tcp_flags, write_address
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import put64
-from nfvportal.plane.memory import load32, load64, net16, store32, store64
-from nfvportal.plane.records import Record, room, word
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_find, flow_remove, key_crc
+from nfvportal.datapath.plane.headers import ASKED, BACK, PROTO, VERSION, tcp_flags, write_address
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import put64
+from nfvportal.datapath.plane.memory import load32, load64, net16, store32, store64
+from nfvportal.datapath.plane.records import Record, room, word
 
 _score, _is_down = inlined(backend_score), inlined(is_down)
 _GENERATION = Connection.data + 16

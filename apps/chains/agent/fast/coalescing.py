@@ -6,8 +6,8 @@ sends one ACK.
 
 from typing import Final
 
-from nfvportal.plane.frame_ring import sum_of
-from nfvportal.plane.headers import (
+from nfvportal.datapath.plane.frame_ring import sum_of
+from nfvportal.datapath.plane.headers import (
     IP_BYTES,
     L3,
     L4,
@@ -18,8 +18,8 @@ from nfvportal.plane.headers import (
     header_bytes,
     read_plain,
 )
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.long_frames import (
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.long_frames import (
     HEADERS_MAX,
     LONG_MAX,
     OFFLOAD_BYTES,
@@ -27,10 +27,10 @@ from nfvportal.plane.long_frames import (
     mss_of,
     write_checksum,
 )
-from nfvportal.plane.memory import load8, load64, net16, net32, store8, store16, store64, store_net16
-from nfvportal.plane.offloads import FIRST_FLAGS, LAST_FLAGS, TCP_4, TCP_6
-from nfvportal.plane.records import LINE_BYTES, Record, room, word
-from nfvportal.plane.system_calls import memcmp, memcpy
+from nfvportal.datapath.plane.memory import load8, load64, net16, net32, store8, store16, store64, store_net16
+from nfvportal.datapath.plane.offloads import FIRST_FLAGS, LAST_FLAGS, TCP_4, TCP_6
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word
+from nfvportal.datapath.plane.system_calls import memcmp, memcpy
 
 _FRAME_MAX: Final = 65_535
 _SEQUENCE_AT, _FLAGS_AT, _CHECKSUM_AT = 4, 13, 16

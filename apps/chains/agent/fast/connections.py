@@ -6,7 +6,7 @@ A *connection* is the address of an entry, and ``table`` that of a ``ConnectionT
 from apps.chains.engine.nfs import connections as reference
 from apps.chains.engine.nfs.connections import DATA_BYTES, ESTABLISHED, EXPIRED_AT_ONCE, HOST_SHARE
 from apps.chains.engine.packets.protocols import ACK, SYN, TCP
-from nfvportal.plane.flow_table import (
+from nfvportal.datapath.plane.flow_table import (
     KEY,
     KEY_BYTES,
     OLDEST,
@@ -17,10 +17,10 @@ from nfvportal.plane.flow_table import (
     flow_remove,
     flow_touch,
 )
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import put64
-from nfvportal.plane.memory import load8, load32, load64, net16, store8, store64
-from nfvportal.plane.records import Record, room, word
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import put64
+from nfvportal.datapath.plane.memory import load8, load32, load64, net16, store8, store64
+from nfvportal.datapath.plane.records import Record, room, word
 
 _next_state, _has_ended = inlined(reference.next_state), inlined(reference.has_ended)
 _is_lasting, _timeout_us = inlined(reference.is_lasting), inlined(reference.timeout_us)

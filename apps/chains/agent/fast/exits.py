@@ -21,15 +21,15 @@ from apps.chains.engine.plane.shim import (
     ShimFlag,
     shim_encode,
 )
-from nfvportal.plane.bursts import FRAMES_MAX, Burst, put_frame, send_frames
-from nfvportal.plane.frame_ring import HELD_MAX
-from nfvportal.plane.headers import SEEN_BYTES, header_bytes, read_plain
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load64, net16, net32, store8, store64, store_net32
-from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcpy
-from nfvportal.plane.waiting import now_ns
+from nfvportal.datapath.plane.bursts import FRAMES_MAX, Burst, put_frame, send_frames
+from nfvportal.datapath.plane.frame_ring import HELD_MAX
+from nfvportal.datapath.plane.headers import SEEN_BYTES, header_bytes, read_plain
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import load64, net16, net32, store8, store64, store_net32
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word, words
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcpy
+from nfvportal.datapath.plane.waiting import now_ns
 
 NIL, HEADER_ONLY, TRACED = int(ShimFlag.NIL), int(ShimFlag.HEADER_ONLY), int(ShimFlag.TRACED)
 STAND_IN, PROBE = int(ShimFlag.STAND_IN), int(ShimFlag.PROBE)

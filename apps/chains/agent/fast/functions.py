@@ -22,13 +22,13 @@ from apps.chains.engine.nfs.flow_match import FlowMatch
 from apps.chains.engine.nfs.ids import PATTERN_BYTES_MAX
 from apps.chains.engine.packets.protocols import ICMP, TCP, UDP
 from apps.chains.engine.plane.shim import BYTES_AT, PACKETS_AT, ShimFlag
-from nfvportal.plane.flow_table import VALUE, flow_add, flow_find, flow_touch
-from nfvportal.plane.headers import BACK, IP_BYTES, PROTO, VERSION, tcp_flags, write_dscp
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import put64
-from nfvportal.plane.memory import load16, load32, load64, net32
-from nfvportal.plane.records import Record, room, word, words
-from nfvportal.plane.rule_table import Rule, RuleTable, rule_value
+from nfvportal.datapath.plane.flow_table import VALUE, flow_add, flow_find, flow_touch
+from nfvportal.datapath.plane.headers import BACK, IP_BYTES, PROTO, VERSION, tcp_flags, write_dscp
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import put64
+from nfvportal.datapath.plane.memory import load16, load32, load64, net32
+from nfvportal.datapath.plane.records import Record, room, word, words
+from nfvportal.datapath.plane.rule_table import Rule, RuleTable, rule_value
 
 DROP, PASS, ASK, DROP_AND_REJECT = range(4)
 UNMARKED: Final = -1

@@ -35,9 +35,9 @@ from apps.chains.engine.nfs.nat import OWNER, Nat
 from apps.chains.engine.nfs.network_function import FlowFunction
 from apps.chains.engine.nfs.registry import maker_of
 from apps.chains.engine.nfs.url_filter import BLOCK_BYTES
-from nfvportal.plane.flow_table import SharedFlowTable
-from nfvportal.plane.rule_table import RuleTable
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.flow_table import SharedFlowTable
+from nfvportal.datapath.plane.rule_table import RuleTable
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 _CHECK_EVERY: Final = 16
 _VERDICTS: Final = {"allow": PASS, "deny": DROP, "reject": DROP_AND_REJECT}

@@ -48,13 +48,13 @@ from apps.chains.agent.shared.runs import PathRun
 from apps.chains.engine.plane.merging import Fate
 from apps.chains.engine.plane.operators import Operator
 from apps.chains.engine.plane.shim import FLAGS_AT, HANDED_OVER, HEADER_BYTES, TIME_AT, TIME_SPAN
-from nfvportal.plane.frame_ring import HELD_MAX
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import NO_STEP, begin
-from nfvportal.plane.memory import add64, fetch, load64, net16, net32, store8, store64, store_shared
-from nfvportal.plane.records import Record, room, word, words
-from nfvportal.plane.shared_memory import MemoryGroup, SharedMemory
-from nfvportal.plane.system_calls import memcpy
+from nfvportal.datapath.plane.frame_ring import HELD_MAX
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import NO_STEP, begin
+from nfvportal.datapath.plane.memory import add64, fetch, load64, net16, net32, store8, store64, store_shared
+from nfvportal.datapath.plane.records import Record, room, word, words
+from nfvportal.datapath.plane.shared_memory import MemoryGroup, SharedMemory
+from nfvportal.datapath.plane.system_calls import memcpy
 
 # Of each second's packets, the newest of those measured.
 TIMED_MAX: Final = 512

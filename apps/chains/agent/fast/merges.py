@@ -19,9 +19,9 @@ from apps.chains.engine.packets.protocols import TCP, UDP
 from apps.chains.engine.plane.merging import RESTART_AFTER_US, Conflict, Fate, merge_packets
 from apps.chains.engine.plane.operators import NEXT_MAX, Operator, OperatorKind
 from apps.chains.engine.plane.shim import BRANCH_AT, DROPPED_BY_UNKNOWN, FLAGS_AT, HEADER_BYTES
-from nfvportal.plane.bursts import FRAMES_MAX
-from nfvportal.plane.frame_ring import HELD_MAX
-from nfvportal.plane.headers import (
+from nfvportal.datapath.plane.bursts import FRAMES_MAX
+from nfvportal.datapath.plane.frame_ring import HELD_MAX
+from nfvportal.datapath.plane.headers import (
     L3,
     L4,
     L4_SUM,
@@ -34,11 +34,11 @@ from nfvportal.plane.headers import (
     write_dscp,
     write_port,
 )
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import add64, load8, load64, net16, store8, store64
-from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcmp, memcpy
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import add64, load8, load64, net16, store8, store64
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word, words
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcmp, memcpy
 
 MERGED, DROPPED, CONFLICT, LOST, TIMED_OUT, LATE, TABLE_FULL = range(7)
 NAMES: Final = (Fate.MERGED, Fate.DROPPED, Fate.CONFLICT, Fate.LOST, Fate.TIMED_OUT, "late", "table_full")

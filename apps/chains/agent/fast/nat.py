@@ -15,12 +15,12 @@ from apps.chains.agent.fast.connections import (
 )
 from apps.chains.engine.nfs.connections import ANSWERED
 from apps.chains.engine.nfs.nat import EVICTIONS_MAX, PORT_STRIDE, PORT_TRIES
-from nfvportal.plane.flow_table import KEY_BYTES, OLDEST, VALUE, flow_add, flow_find, key_crc
-from nfvportal.plane.headers import ASKED, PROTO, tcp_flags, write_address, write_port
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import put64
-from nfvportal.plane.memory import load8, load16, load32, load64, net16, net32, store64
-from nfvportal.plane.records import Record, room, word
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, OLDEST, VALUE, flow_add, flow_find, key_crc
+from nfvportal.datapath.plane.headers import ASKED, PROTO, tcp_flags, write_address, write_port
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import put64
+from nfvportal.datapath.plane.memory import load8, load16, load32, load64, net16, net32, store64
+from nfvportal.datapath.plane.records import Record, room, word
 
 
 class NatRecord(Record):

@@ -9,10 +9,10 @@ Inside a device the trailer is not part of the frame, but the bits of its *flags
 from typing import Final
 
 from apps.chains.engine.plane.shim import FLAGS_AT, PIECE_SEGMENTS_MAX, TRAILER_BYTES, ShimFlag
-from nfvportal.plane.headers import IP_BYTES, L3, header_bytes
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.long_frames import cut_long, write_checksum
-from nfvportal.plane.memory import load8, load64, net32
+from nfvportal.datapath.plane.headers import IP_BYTES, L3, header_bytes
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.long_frames import cut_long, write_checksum
+from nfvportal.datapath.plane.memory import load8, load64, net32
 
 PIECE: Final = int(ShimFlag.PIECE)
 MSS_SHIFT, DROPPED_SHIFT, DROPPER_SHIFT = 16, 32, 40

@@ -13,13 +13,13 @@ from typing import Final
 from apps.chains.engine.nfs.network_function import reverse_key
 from apps.chains.engine.plane.bulk import RELEASED_FLOWS_MAX
 from apps.chains.engine.streams.segments import MPTCP_KIND
-from nfvportal.plane.flow_table import VALUE, SharedFlowTable, flow_add, flow_get
-from nfvportal.plane.headers import BACK, PROTO, SEEN_BYTES, TCP, UDP, is_syn, read_plain, tcp_option
-from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.journal import put64
-from nfvportal.plane.memory import load64, store64
-from nfvportal.plane.records import Record, room, word
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.flow_table import VALUE, SharedFlowTable, flow_add, flow_get
+from nfvportal.datapath.plane.headers import BACK, PROTO, SEEN_BYTES, TCP, UDP, is_syn, read_plain, tcp_option
+from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.journal import put64
+from nfvportal.datapath.plane.memory import load64, store64
+from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 IS_RELEASED: Final = -1
 IDLE_NS: Final = 60_000_000_000

@@ -6,7 +6,7 @@ that they do not crowd the same sets of the cache.
 
 from typing import Final
 
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.jit.kernels import inlined
 
 # Only the layout depends on this. With larger pages, rooms share them.
 PAGE_BYTES: Final = 4096

@@ -1,9 +1,9 @@
 """Frames that wait to leave by one socket, with one system call."""
 
-from nfvportal.plane.bursts import FRAMES_MAX, put_frame, send_frames
-from nfvportal.plane.jit.kernels import inlined
-from nfvportal.plane.memory import add64, load64, store64
-from nfvportal.plane.records import Record, word
+from nfvportal.datapath.plane.bursts import FRAMES_MAX, put_frame, send_frames
+from nfvportal.datapath.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.memory import add64, load64, store64
+from nfvportal.datapath.plane.records import Record, word
 
 
 class Sender(Record):

@@ -10,15 +10,15 @@ from typing import Final
 
 from apps.chains.agent.fast.functions import ASK, DROP, PASS, TAIL_BYTES
 from apps.chains.engine.nfs.ids import PATTERN_BYTES_MAX
-from nfvportal.plane.flow_table import VALUE, flow_add, flow_find, flow_touch
-from nfvportal.plane.headers import IP_BYTES, L3, PROTO, TCP, UDP, header_bytes
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import put64
-from nfvportal.plane.long_frames import has_bare_ip
-from nfvportal.plane.memory import load8, load16, load32, load64, store8
-from nfvportal.plane.records import Record, room, word
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcmp, memcpy
+from nfvportal.datapath.plane.flow_table import VALUE, flow_add, flow_find, flow_touch
+from nfvportal.datapath.plane.headers import IP_BYTES, L3, PROTO, TCP, UDP, header_bytes
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import put64
+from nfvportal.datapath.plane.long_frames import has_bare_ip
+from nfvportal.datapath.plane.memory import load8, load16, load32, load64, store8
+from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcmp, memcpy
 
 _HASHES: Final = 1 << 16
 _LONG_BYTES_MIN: Final = 7

@@ -14,15 +14,15 @@ from apps.chains.agent.fast.rooms import PAGE_BYTES, ROOM_BYTES, ROOM_STRIDE, ro
 from apps.chains.agent.fast.signatures import detect
 from apps.chains.agent.fast.streams import needs_reassembly
 from apps.chains.engine.plane.shim import HEADER_BYTES, ShimFlag
-from nfvportal.plane.bursts import FREE_BEFORE
-from nfvportal.plane.frame_ring import HELD_MAX
-from nfvportal.plane.headers import SEEN_BYTES, read_plain
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.journal import JOURNAL_BYTES, begin, put64
-from nfvportal.plane.memory import fence, fetch, load64, load_shared, store64, store_shared
-from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
-from nfvportal.plane.system_calls import recv, send
-from nfvportal.plane.waiting import now_ns
+from nfvportal.datapath.plane.bursts import FREE_BEFORE
+from nfvportal.datapath.plane.frame_ring import HELD_MAX
+from nfvportal.datapath.plane.headers import SEEN_BYTES, read_plain
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.journal import JOURNAL_BYTES, begin, put64
+from nfvportal.datapath.plane.memory import fence, fetch, load64, load_shared, store64, store_shared
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word, words
+from nfvportal.datapath.plane.system_calls import recv, send
+from nfvportal.datapath.plane.waiting import now_ns
 
 SLOTS: Final = 4096
 # Beyond, packets become nils; those still need room.

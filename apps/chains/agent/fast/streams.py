@@ -1,12 +1,12 @@
 """Tells the packets that need reassembly from plain TCP, which an MPTCP-aware NF gets as any other NF would."""
 
 from apps.chains.engine.streams.segments import MPTCP_KIND
-from nfvportal.plane.flow_table import VALUE, flow_count, flow_find
-from nfvportal.plane.headers import PROTO, SEEN_BYTES, TCP, read_plain, tcp_option
-from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.long_frames import LONG_MAX
-from nfvportal.plane.memory import load64
-from nfvportal.plane.records import LINE_BYTES, Record, room, word
+from nfvportal.datapath.plane.flow_table import VALUE, flow_count, flow_find
+from nfvportal.datapath.plane.headers import PROTO, SEEN_BYTES, TCP, read_plain, tcp_option
+from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.long_frames import LONG_MAX
+from nfvportal.datapath.plane.memory import load64
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word
 
 
 class Streams(Record):

@@ -2,7 +2,7 @@
 
 from apps.chains.agent.classifier.fast import plane as classifier
 from apps.chains.agent.server import forwarding as server
-from nfvportal.plane.jit.kernels import build
+from nfvportal.datapath.plane.jit.kernels import build
 
 PARTS = classifier, server  # these import all others
 

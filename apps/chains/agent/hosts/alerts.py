@@ -13,7 +13,7 @@ from typing import Final
 
 from apps.chains.agent.shared.runs import Emit
 from apps.chains.engine.nfs.alerts import Alert, AlertLimiter, alert_fields, flow_text
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 SUMMARY_AFTER_S: Final = 10.0
 _WORD: Final = struct.Struct("=q")

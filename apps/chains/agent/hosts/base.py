@@ -27,9 +27,9 @@ from apps.chains.agent.shared.worker_process import exit_reason, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.nfs.connections import TCP_US, UDP_US
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.linux.confinement import cgroup
-from nfvportal.plane.journal import undo_within
-from nfvportal.plane.shared_memory import MemoryGroup, SharedMemory
+from nfvportal.datapath.linux.confinement import cgroup
+from nfvportal.datapath.plane.journal import undo_within
+from nfvportal.datapath.plane.shared_memory import MemoryGroup, SharedMemory
 
 logger = logging.getLogger(__name__)
 _WORD: Final = struct.Struct("=q")

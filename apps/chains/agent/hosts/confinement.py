@@ -9,10 +9,10 @@ from typing import Final
 from apps.chains.agent.hosts.programs.installed import SUFFIXES, programs_folder, require_protected
 from apps.chains.engine.nfs.needs import needs_of
 from apps.chains.engine.programs.manifest import Manifest
-from nfvportal.inputs.documents import flag_or_text, number_or_text, read_document
-from nfvportal.inputs.text import read_bytes
-from nfvportal.linux.commands import ProgramMissingError, find_program
-from nfvportal.linux.confinement import NETWORK_FILES, Confinement, confinement_gaps, program_paths
+from nfvportal.common.inputs.documents import flag_or_text, number_or_text, read_document
+from nfvportal.common.inputs.text import read_bytes
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program
+from nfvportal.datapath.linux.confinement import NETWORK_FILES, Confinement, confinement_gaps, program_paths
 from nfvportal.sdk.nf import Needs
 
 NEEDS_FILE_BYTES_MAX: Final = 1 << 16

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from nfvportal.linux.confinement import Confinement
-from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.plane.jit.kernels import load_all
+from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.datapath.plane.jit.kernels import load_all
 
 
 def confine(confinement: Confinement | None) -> None:

@@ -14,7 +14,7 @@ from apps.chains.agent.hosts.python import PythonHost
 from apps.chains.engine.appliances import BRIDGE, IMPLEMENTATIONS, PARAMETERS
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.nf_parameters import checked_params
 
 MakeHost = Callable[[str, HostContext, NfSpec], Host]

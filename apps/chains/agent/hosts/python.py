@@ -40,9 +40,9 @@ from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.plane.merging import undeclared_writes
 from apps.chains.engine.plane.shim import PIECE_SEGMENTS_MAX, reply_encode
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.plane.flow_table import address_of
-from nfvportal.plane.frame_ring import HELD_MAX, PACKET_MAX
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.flow_table import address_of
+from nfvportal.datapath.plane.frame_ring import HELD_MAX, PACKET_MAX
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 logger = logging.getLogger(__name__)
 _WORD: Final = struct.Struct("=q")

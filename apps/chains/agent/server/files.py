@@ -15,7 +15,7 @@ from apps.chains.agent.server.versions import remove_unused, with_versions
 from apps.chains.formats.device_spec import NfSpec, parse_server_spec
 from nfvportal.agent.files import read_json, replace_bytes, replace_json
 from nfvportal.agent.role import DownloadingContext, RoleContext
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 RULE_SET_BYTES_MAX: Final = 100_000_000

@@ -16,7 +16,7 @@ from apps.chains.agent.hosts.base import Instance
 from apps.chains.engine.nfs.ipfix import FlowRecord, IpfixWriter
 from apps.chains.engine.nfs.monitor import Monitor
 from apps.chains.engine.programs.collector import Collector
-from nfvportal.plane.flow_table import KEY, KEY_BYTES, SharedFlowTable
+from nfvportal.datapath.plane.flow_table import KEY, KEY_BYTES, SharedFlowTable
 
 READ_EVERY_S: Final = 2.0
 # A flow gets a record when it has been idle for the first time, and at least every second one.

@@ -16,7 +16,7 @@ from apps.chains.agent.server.reports import server_columns
 from apps.chains.agent.shared.plane import PlaneContext
 from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.formats.device_spec import ServerSpec, differs_only_in_views, parse_server_spec
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 
 class ServerForwarding:

@@ -23,8 +23,8 @@ from apps.chains.engine.nfs.declaration import DECLARATION_MAX, declaration_of
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.packages.loading import package_entry_points
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import ProgramMissingError, find_program
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program
 from nfvportal.sdk.nf import Needs
 
 TYPE_NAME: Final = re.compile(r"[a-z0-9][a-z0-9_-]{0,62}")

@@ -21,10 +21,10 @@ from apps.chains.agent.hosts.base import MESSAGE_BYTES, Host
 from apps.chains.agent.server.plane import ServerPlane
 from apps.chains.agent.shared.plane import BUSY_TICK_S, IDLE_TICK_S, Poller
 from apps.chains.agent.shared.worker_process import fork_worker
-from nfvportal.linux.confinement import Confinement
-from nfvportal.linux.descriptors import readable
-from nfvportal.plane.packet_socket import PacketSocket
-from nfvportal.plane.waiting import Waiter
+from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.plane.packet_socket import PacketSocket
+from nfvportal.datapath.plane.waiting import Waiter
 
 CONFINEMENT: Final = Confinement("chains.packet-loop", None, reads=("/proc/loadavg",), loads_code=False)
 STOP_WITHIN_S: Final = 2.0

@@ -31,8 +31,8 @@ from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.engine.plane.merging import Conflict
 from apps.chains.engine.plane.operators import Hop, Operator, OperatorKind
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.plane.frame_ring import frame_copy, give_back, left_off, receive
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.frame_ring import frame_copy, give_back, left_off, receive
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 
 class Row(NamedTuple):

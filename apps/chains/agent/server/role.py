@@ -20,9 +20,9 @@ from apps.chains.agent.shared.forwarder_role import PlaneRole
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.formats.device_spec import NfSpec, differs_only_in_views, parse_server_spec
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import at_normal_priority
-from nfvportal.plane.sources import child_environment
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import at_normal_priority
+from nfvportal.datapath.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)
 SCAN_EVERY_S, HEALTH_EVERY_S = 5.0, 1.0

@@ -31,9 +31,9 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import operator_table_to_json
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import CLONE_NEWNET, die_with_parent, unshare
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, die_with_parent, unshare
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 _SIGNATURES: Final = {"signatures": [{"name": "passwd", "pattern": "/etc/passwd"}]}
 # TABLE: types that are tried, with usual settings.

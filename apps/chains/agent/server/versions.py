@@ -18,8 +18,8 @@ from apps.chains.engine.nfs.declaration import declaration_of
 from apps.chains.engine.streams.profile import with_reassembly
 from apps.chains.formats.plan_json import profile_parse
 from nfvportal.agent.files import replace_bytes
-from nfvportal.inputs.text import read_bytes
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import read_bytes
 
 Row = Mapping[str, Any]
 PROFILE_DIFFERS: Final = (

@@ -20,10 +20,10 @@ from typing import Any, Final, Self
 
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.updates import running_sha256
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import at_normal_priority
-from nfvportal.linux.daemons import in_own_scope
-from nfvportal.plane.sources import child_environment, source_digest
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import at_normal_priority
+from nfvportal.datapath.linux.daemons import in_own_scope
+from nfvportal.datapath.plane.sources import child_environment, source_digest
 
 logger = logging.getLogger(__name__)
 MODULE: Final = "apps.chains.agent.forwarder"

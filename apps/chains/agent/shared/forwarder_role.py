@@ -15,7 +15,7 @@ from apps.chains.agent.shared.forwarder_process import TABLES, ForwarderProcess
 from apps.chains.agent.shared.local_fabric import LocalFabric, local_fabric_of
 from apps.chains.agent.shared.priority import match_tunnel_priority
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 APPLY_WITHIN_S: Final = 20.0

@@ -3,7 +3,7 @@
 import socket
 from typing import Final
 
-from nfvportal.linux.netlink import Link
+from nfvportal.datapath.linux.netlink import Link
 
 _MASTERS: Final = {"bridge": "bridge", "bond": "bond", "team": "team", "openvswitch": "Open vSwitch datapath"}
 

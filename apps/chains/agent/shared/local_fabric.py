@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from apps.chains.formats.device_spec import FABRIC_MTU, LocalFabricSpec
-from nfvportal.inputs.records import read_record
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import CommandError, run_command
-from nfvportal.plane.packet_socket import mtu_ensure, mtu_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import read_record
+from nfvportal.datapath.linux.commands import CommandError, run_command
+from nfvportal.datapath.plane.packet_socket import mtu_ensure, mtu_of
 
 # Of a veth pair: the longest packet that a chain takes (9,216 bytes), and the fabric's header.
 VETH_MTU = 9254

@@ -8,8 +8,8 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 from apps.chains.agent.shared.runs import Device, Emit
 from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.formats.device_spec import DeviceSpec
-from nfvportal.linux.confinement import Confinement
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 BUSY_TICK_S, IDLE_TICK_S = 0.005, 0.2
 _READY_MAX: Final = 64

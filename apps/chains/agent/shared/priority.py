@@ -5,8 +5,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from nfvportal.linux.capabilities import kernel_capabilities
-from nfvportal.linux.realtime import PRECEDENCE, SUPPORT_PRIORITY, is_realtime
+from nfvportal.datapath.linux.capabilities import kernel_capabilities
+from nfvportal.datapath.linux.realtime import PRECEDENCE, SUPPORT_PRIORITY, is_realtime
 
 
 def match_tunnel_priority(forwarder_pid: int) -> None:

@@ -8,8 +8,8 @@ import socket
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from nfvportal.linux.realtime import use_precedence
-from nfvportal.linux.syscalls import die_with_parent, wait_precisely
+from nfvportal.datapath.linux.realtime import use_precedence
+from nfvportal.datapath.linux.syscalls import die_with_parent, wait_precisely
 
 logger = logging.getLogger(__name__)
 

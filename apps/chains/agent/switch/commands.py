@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from nfvportal.linux.commands import CommandError, CommandTimeoutError, run_command
+from nfvportal.datapath.linux.commands import CommandError, CommandTimeoutError, run_command
 
 _FAILED_LINE: Final = re.compile(r"Command failed -:(\d+)")
 

@@ -14,7 +14,7 @@ from typing import Final, Protocol
 from apps.chains.agent.switch.commands import Bridge, bridge_find, run_batch, run_json
 from apps.chains.agent.switch.openflow import OpenFlow
 from apps.chains.engine.plane.steering import OWN_PREFIX, PROBE_GROUP
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 class SwitchDriver(Protocol):

@@ -40,7 +40,7 @@ from apps.chains.engine.openflow.steering import (
     steering_held,
 )
 from apps.chains.engine.openflow.structs import Port
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 ANSWER_WITHIN_S: Final = 10.0
 UNIX_PATH_MAX: Final = 107

@@ -13,8 +13,8 @@ from typing import Any, Final
 from apps.chains.agent.switch.drivers import DRIVERS, SwitchDriver, choose_driver
 from apps.chains.agent.switch.openflow import OpenFlow, check_connection
 from nfvportal.agent.role import RoleContext
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
 
 GROUPS_MAX: Final = 1024
 PORTS_MAX: Final = 64

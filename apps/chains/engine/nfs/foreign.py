@@ -15,7 +15,7 @@ from typing import Final
 
 from apps.chains.engine.nfs.directions import BOTH_DIRECTIONS
 from apps.chains.engine.nfs.settings import Settings
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 # Within what the portal keeps as settings of one network function, as JSON.
 RULESET_BYTES_MAX: Final = 12_288
@@ -35,7 +35,7 @@ def nftables_ruleset(params: Mapping[str, object]) -> str:
     >>> nftables_ruleset({"ruleset": "include \\"/etc/shadow\\""})
     Traceback (most recent call last):
     ...
-    nfvportal.lib.errors.InvalidInputError: params.ruleset: must not contain "include" statements
+    nfvportal.common.errors.InvalidInputError: params.ruleset: must not contain "include" statements
     """
     settings = Settings(params, "params", ("ruleset", BOTH_DIRECTIONS))
     settings.flag(BOTH_DIRECTIONS, False)

@@ -1,7 +1,7 @@
 """Reads what an NF type declares that it needs, from a manifest, a class or an administrator's file."""
 
-from nfvportal.lib.checks import fields_of, flag_of, list_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import fields_of, flag_of, list_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.nf import Needs
 
 

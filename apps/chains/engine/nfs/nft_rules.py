@@ -17,7 +17,7 @@ Source: libnftables-json(5).
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NoReturn
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 FIELD: Final = "params.ruleset"
 FIGURES_MAX: Final = 64

@@ -18,7 +18,7 @@ from apps.chains.engine.nfs.vpn import Vpn
 from apps.chains.engine.nfs.waiter import Waiter
 from apps.chains.engine.packages.function import PackagedFunction
 from apps.chains.engine.packages.loading import package_entry_points
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 Maker = Callable[[Mapping[str, object]], NetworkFunction]
 

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NoReturn
 
-from nfvportal.lib.checks import choice_of, flag_of, object_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, flag_of, object_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 
 PROTOCOLS = {"tcp": 6, "udp": 17, "icmp": 1, "icmpv6": 58, "ah": 51, "esp": 50, "gre": 47, "sctp": 132}
 

@@ -1,7 +1,7 @@
 """Reads the severity of an alert as users and programs write it."""
 
 from apps.chains.engine.nfs.alerts import SEVERITIES
-from nfvportal.inputs.values import parse_choice
+from nfvportal.common.inputs.values import parse_choice
 
 
 def parse_severity(field: str, value: object) -> str:

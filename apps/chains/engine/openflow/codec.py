@@ -41,7 +41,7 @@ from apps.chains.engine.openflow.structs import (
     encode_match,
     iter_sized,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 _HEADER: Final = struct.Struct("!BBHI")
 _FLOW_MOD: Final = struct.Struct("!QQBBHHHIIIH2x")

@@ -21,7 +21,7 @@ from apps.chains.engine.openflow.messages import (
     GroupType,
 )
 from apps.chains.engine.openflow.structs import Actions, Bucket, Output, Port, ToGroup, eth_dst
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 COOKIE_PREFIX: Final = 0x4E46 << 48
 COOKIE_MASK: Final = 0xFFFF << 48

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 PORT_ANY: Final = 0xFFFF_FFFF
 GROUP_ANY: Final = 0xFFFF_FFFF

@@ -13,7 +13,7 @@ from apps.chains.engine.packets.packet import Packet
 from apps.chains.engine.packets.packet_fields import GETTERS, SETTERS, Value
 from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.profiles import ActionProfile, Flag
-from nfvportal.lib.checks import whole_of
+from nfvportal.common.checks import whole_of
 from nfvportal.sdk import nf as sdk
 
 # Takes "read" or "write", and the field.

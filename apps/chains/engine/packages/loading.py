@@ -11,8 +11,8 @@ from typing import Final
 from apps.chains.engine.fields import WRITABLE, Field
 from apps.chains.engine.nfs.needs import needs_of
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
-from nfvportal.lib.checks import choice_of, flag_of, number_of, text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, flag_of, number_of, text_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.nf import Needs, NetworkFunction, Profile
 from nfvportal.sdk.nf_parameters import checked_schema
 

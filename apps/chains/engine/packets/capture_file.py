@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from typing import BinaryIO, Final
 
 from apps.chains.engine.packets.capture_records import FRAME_BYTES_MAX, Record, read_records
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 _ETHERNET, _LINUX_SLL, _LINUX_SLL2 = 1, 113, 276
 # Link type -> the bytes before the IP header: BSD loopback and raw IP.

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from itertools import count
 from typing import BinaryIO, Final, NamedTuple
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 FRAME_BYTES_MAX: Final = 262_144
 _BLOCK_BYTES_MAX: Final = 64 << 20

@@ -17,7 +17,7 @@ from apps.chains.engine.placement.tail import fixed_us
 from apps.chains.engine.placement.values import Demand, Kind, PlacedNf
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.profiles import ActionProfile, StateScope
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 def kind_of(chain: Chain, nf: NfInstance, cores: float = 1.0) -> Kind:

@@ -31,7 +31,7 @@ from apps.chains.engine.placement.values import (
     Terms,
     Ways,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 __all__ = ["Effort", "decompose", "place", "place_exactly"]
 

@@ -11,8 +11,8 @@ from apps.chains.engine.nfs.load_balancer import BACKENDS_MAX, LoadBalancer
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import PATH_MAX
-from nfvportal.lib.checks import list_of, object_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of, object_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 
 ADDRESSES_MAX: Final = 4096
 

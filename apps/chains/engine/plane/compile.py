@@ -29,7 +29,7 @@ from apps.chains.engine.plane.operators import (
     OperatorKind,
     OperatorTable,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 CLASSIFIER: Final = "classifier"
 

@@ -13,8 +13,8 @@ from typing import Any
 
 from apps.chains.engine.fields import Field
 from apps.chains.engine.hybrid import Copy
-from nfvportal.lib.checks import choice_of, list_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, list_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 
 OPERATORS_MAX = 255
 ROUTES_MAX = 8

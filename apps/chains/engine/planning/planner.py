@@ -28,7 +28,7 @@ from apps.chains.engine.planning.region_search import Found, search
 from apps.chains.engine.planning.room import Room, cores_of, room_of
 from apps.chains.engine.planning.sequence import sequential_root
 from apps.chains.engine.planning.windows import search_windows
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 EXACT_NFS_MAX: Final = 12
 _NO_USAGE: Final[Mapping[str, float]] = MappingProxyType({})

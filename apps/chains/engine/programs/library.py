@@ -9,9 +9,9 @@ from apps.chains.engine.programs.manifest import Manifest
 from apps.chains.engine.programs.output_checks import check_output
 from apps.chains.engine.programs.parsing import manifest_of
 from apps.chains.engine.programs.spelling import respelled
-from nfvportal.inputs.documents import Converter, Document, flag_or_text, number_or_text, read_document
-from nfvportal.lib.checks import choice_of, object_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, object_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import Converter, Document, flag_or_text, number_or_text, read_document
 from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, declares_release
 
 MANIFEST_BYTES_MAX: Final = 1 << 20

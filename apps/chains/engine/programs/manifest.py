@@ -10,7 +10,7 @@ from apps.chains.engine.catalogue import NfType
 from apps.chains.engine.programs.collector import Collector, collector_of
 from apps.chains.engine.programs.output import OutputRule
 from apps.chains.engine.programs.templates import as_text, placeholders, render_text
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.nf import Needs
 from nfvportal.sdk.nf_parameters import checked_params
 

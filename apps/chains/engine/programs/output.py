@@ -15,10 +15,10 @@ from apps.chains.engine.nfs.severities import parse_severity
 from apps.chains.engine.packets.protocols import ICMP, ICMPV6
 from apps.chains.engine.programs.rule_text import has_bypass, stated_severity
 from apps.chains.engine.programs.templates import regex_of, render_text, template_of
-from nfvportal.inputs.documents import flag_or_text
-from nfvportal.inputs.nested import lookup
-from nfvportal.lib.checks import fields_of, object_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import fields_of, object_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import flag_or_text
+from nfvportal.common.inputs.nested import lookup
 
 COUNTERS_MAX: Final = 512
 RECENT_ALERTS_MAX: Final = 4096

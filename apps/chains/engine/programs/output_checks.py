@@ -8,9 +8,9 @@ from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.nfs.severities import parse_severity
 from apps.chains.engine.programs.output import COUNT, COUNTER_NAME, OutputRule
 from apps.chains.engine.programs.templates import placeholders, render_text
-from nfvportal.inputs.documents import flag_or_text
-from nfvportal.inputs.values import MAX_PORT, quoted
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import flag_or_text
+from nfvportal.common.inputs.values import MAX_PORT, quoted
 
 
 def _is_number(text: str, most: int) -> bool:

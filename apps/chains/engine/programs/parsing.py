@@ -25,7 +25,7 @@ from apps.chains.engine.programs.manifest import (
 )
 from apps.chains.engine.programs.output import output_rule_of
 from apps.chains.engine.programs.templates import placeholders, regex_of, template_of
-from nfvportal.lib.checks import (
+from nfvportal.common.checks import (
     choice_of,
     fields_of,
     flag_of,
@@ -35,7 +35,7 @@ from nfvportal.lib.checks import (
     text_of,
     whole_of,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.nf_parameters import RELEASES_FLOWS, checked_schema
 
 _REQUIRED: Final = ("type", "title", "attachment", "command")

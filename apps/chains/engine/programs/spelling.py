@@ -4,8 +4,8 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from nfvportal.inputs.quantities import parse_quantity
-from nfvportal.inputs.values import parse_flag
+from nfvportal.common.inputs.quantities import parse_quantity
+from nfvportal.common.inputs.values import parse_flag
 
 Reader = Callable[[str, str], object]
 

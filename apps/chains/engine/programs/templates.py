@@ -8,9 +8,9 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
-from nfvportal.inputs.nested import lookup
-from nfvportal.lib.checks import text_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.nested import lookup
 
 TEMPLATE_LENGTH_MAX: Final = 1 << 20
 _PLACEHOLDER: Final = re.compile(r"\{\{ *([\w.-]+) *(\| *raw *)?\}\}")

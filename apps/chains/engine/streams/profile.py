@@ -6,7 +6,7 @@ from typing import Final
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import FIVE_TUPLE, Field
 from apps.chains.engine.profiles import ActionProfile, Flag, StateScope
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 _READS: Final = FIVE_TUPLE | {Field.IP_ID, Field.TCP_SEQ, Field.TCP_ACK, Field.TCP_FLAGS, Field.PAYLOAD}
 _MODIFYING: Final = frozenset({Flag.TERMINATES, Flag.GENERATES, Flag.L2_REWRITE, Flag.TTL_DEC})

@@ -16,9 +16,9 @@ from apps.chains.formats.chain_file import FILE_MAX_CHARS, ChainFile, ChainFileE
 from apps.chains.formats.export import FORMATS, chain_export, openflow_write
 from apps.chains.formats.planning import FilePlan, file_plan, plan_lines, random_packets
 from apps.chains.management.place import file_bytes, file_error, place_arguments, place_handle
-from nfvportal.inputs.captures import open_capture
-from nfvportal.inputs.compression import DamagedStreamError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.captures import open_capture
+from nfvportal.common.inputs.compression import DamagedStreamError
 
 PACKETS_DEFAULT, PACKETS_MAX = 10_000, 10_000_000
 CAPTURE_EXPANDED_MAX_BYTES = 2**30  # verification holds all packets in memory

@@ -11,7 +11,7 @@ from typing import Final
 
 from apps.cluster.engine.peer_checks import PortState
 from nfvportal.agent.probe_socket import IP_MTU_DISCOVER
-from nfvportal.plane.packet_filter import Op, Step, assembled, attach
+from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
 
 # All attempts must fail: at 20 % loss in each direction, that happens by chance in 3 of 10,000 probes.
 ATTEMPTS: Final = 8

@@ -15,7 +15,7 @@ from ipaddress import IPv6Address
 from pathlib import Path
 from typing import Final
 
-from nfvportal.linux import netlink
+from nfvportal.datapath.linux import netlink
 
 NETLINK_SOCK_DIAG: Final = 4
 SOCK_DIAG_BY_FAMILY, SOCK_DESTROY = 20, 21

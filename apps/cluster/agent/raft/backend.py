@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 from apps.cluster.agent.raft.client import MapClient, SessionEndedError
 from apps.cluster.agent.raft.wire import address_of
 from apps.cluster.engine.replicated_map import Value, fingerprint_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.store.contract import (
     Entry,
     StoreUnavailableError,

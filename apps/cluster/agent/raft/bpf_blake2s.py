@@ -5,7 +5,7 @@ Source: RFC 7693, 2.6 to 3.3. Only for processors that store the lowest byte fir
 
 from typing import Final
 
-from nfvportal.linux import bpf_code as op
+from nfvportal.datapath.linux import bpf_code as op
 
 BLOCK_BYTES: Final = 64
 STATE_BYTES: Final = 160  # the hash, the work of a round, the message in its order

@@ -16,7 +16,7 @@ from typing import Any, Final, Self
 from apps.cluster.agent.raft.wire import Kind, Wire
 from apps.cluster.engine.map_server import KEY_MAX, PREFIX_WAIT_S, write_of
 from apps.cluster.engine.replicated_map import Value, Written
-from nfvportal.lib.checks import text_of
+from nfvportal.common.checks import text_of
 
 ASK_AGAIN_S: Final = 0.3
 WATCH_AGAIN_S: Final = 5.0

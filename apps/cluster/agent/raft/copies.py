@@ -13,8 +13,14 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from apps.cluster.agent.raft.wire import Kind, address_of, packed_address
-from nfvportal.linux import bpf_code as op
-from nfvportal.linux.bpf import TYPE_CLASSIFIER, Instruction, attach_to_egress, is_attached, load_program
+from nfvportal.datapath.linux import bpf_code as op
+from nfvportal.datapath.linux.bpf import (
+    TYPE_CLASSIFIER,
+    Instruction,
+    attach_to_egress,
+    is_attached,
+    load_program,
+)
 
 _PASS_ON: Final = -1
 _STORE, _REPLACE_HEAD_SUM, _REPLACE_SUM, _CLONE_REDIRECT = 9, 10, 11, 13  # functions of the kernel

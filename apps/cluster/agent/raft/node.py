@@ -47,7 +47,7 @@ from apps.cluster.engine.raft.protocol import (
 )
 from apps.cluster.engine.raft.state import PersistentState
 from apps.cluster.engine.values import Variant
-from nfvportal.lib.checks import object_of
+from nfvportal.common.checks import object_of
 
 logger = logging.getLogger(__name__)
 VARIANT: Final = Variant(pre_vote=True, check_quorum=True, sticky=True)

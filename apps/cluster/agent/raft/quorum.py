@@ -20,8 +20,8 @@ from apps.cluster.agent.raft.bpf_blake2s import STATE_BYTES, add_functions, hash
 from apps.cluster.agent.raft.codec import KINDS
 from apps.cluster.agent.raft.wire import MAGIC, TAG_BYTES, VERSION, Kind, packed_address
 from apps.cluster.engine.raft.protocol import AppendReply
-from nfvportal.linux import bpf_code as op
-from nfvportal.linux.bpf import TYPE_SOCKET_FILTER, Instruction, load_program, shared_memory
+from nfvportal.datapath.linux import bpf_code as op
+from nfvportal.datapath.linux.bpf import TYPE_SOCKET_FILTER, Instruction, load_program, shared_memory
 
 FAR_BEHIND: Final = 64  # entries: so many are sent at once, and more once they are acknowledged
 _SO_ATTACH_BPF: Final = 50

@@ -7,7 +7,7 @@ the datagram, number of the message, part, parts; the part; BLAKE2s of all befor
 A member takes a datagram of another one once: its number must be the highest so far, and it must name the start of
 both. Starts only grow, and ``HELLO`` tells them. What clients ask may come again: writes are numbered.
 
-Source: nfvportal/lib/probe_codec.py, whose authentication this shares.
+Source: nfvportal/common/probe_codec.py, whose authentication this shares.
 """
 
 import asyncio

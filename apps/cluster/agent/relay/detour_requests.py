@@ -14,7 +14,7 @@ from typing import Final
 from apps.cluster.agent.relay.hop_probes import ETH_P_IP, IP_HEADER, ip_header
 from apps.cluster.agent.relay.prepared_routes import Mesh
 from apps.cluster.agent.relay.tunnel import hardware_address
-from nfvportal.plane.packet_filter import Op, Step, assembled, attach
+from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
 
 PROTOCOL: Final = 253  # RFC 3692
 READ_MAX: Final = 200

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Final
 
 from apps.cluster.agent.relay.tunnel import hardware_address
-from nfvportal.plane.packet_filter import Op, Step, assembled, attach
+from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
 
 ETH_P_IP: Final = 0x0800
 DISCARD_PORT: Final = 9

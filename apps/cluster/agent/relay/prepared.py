@@ -26,7 +26,7 @@ from apps.cluster.agent.relay.prepared_routes import (
 )
 from apps.cluster.engine.detours import DIRECT, ROUND_S, Detour, DetourReport
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 RETRY_S: Final = 5.0

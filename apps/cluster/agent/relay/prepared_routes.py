@@ -13,7 +13,7 @@ from typing import Final
 from apps.cluster.agent.relay.tunnel import PORT, PREPARED_PREFIX, mark_of, run_ip, tunnel_add, tunnels
 from apps.cluster.engine.detours import DIRECT, FAILED_AFTER
 from apps.cluster.engine.values import MAX_MEMBERS
-from nfvportal.linux.numbers import PREPARED_RELAY_RULES, PREPARED_RELAY_TABLES
+from nfvportal.datapath.linux.numbers import PREPARED_RELAY_RULES, PREPARED_RELAY_TABLES
 
 FIRST_PORT: Final = 61_000  # above Linux's ephemeral ports
 PORTS_PER_PATH: Final = FAILED_AFTER

@@ -19,7 +19,7 @@ from apps.cluster.agent.relay.hop_probes import hops_probe
 from apps.cluster.agent.relay.tunnel import interface_name
 from apps.cluster.engine.peer_checks import PortState
 from apps.cluster.engine.repair_results import RepairReport
-from nfvportal.lib.checks import fields_of, list_of, number_of, text_of, whole_of
+from nfvportal.common.checks import fields_of, list_of, number_of, text_of, whole_of
 
 logger = logging.getLogger(__name__)
 ROUND_S: Final = 0.25

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from apps.cluster.engine.repair_results import RELAY_PORT
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
-from nfvportal.linux.numbers import RELAY_RULES, RELAY_TABLES
-from nfvportal.linux.sysctls import ensure_sysctl
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program, run_command
+from nfvportal.datapath.linux.numbers import RELAY_RULES, RELAY_TABLES
+from nfvportal.datapath.linux.sysctls import ensure_sysctl
 
 PORT: Final = RELAY_PORT
 CAP_NET_ADMIN: Final = 12

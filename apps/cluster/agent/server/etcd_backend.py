@@ -18,8 +18,8 @@ from apps.cluster.agent.server.fencing import FENCED, is_fenced
 from apps.cluster.agent.server.process import RestartNeededError
 from apps.cluster.agent.server.snapshots import Snapshots
 from apps.cluster.agent.server.spec import PEER_NAME, ServerSpec, Status
-from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
-from nfvportal.linux.confinement import NETWORK_FILES, Confinement, program_paths
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program, run_command
+from nfvportal.datapath.linux.confinement import NETWORK_FILES, Confinement, program_paths
 
 RECONCILE_EVERY_S: Final = 60.0
 FENCE_EVERY_S: Final = 10.0

@@ -11,8 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from nfvportal.linux.commands import CommandError, at_normal_priority, find_program, run_command
-from nfvportal.linux.daemons import process_end
+from nfvportal.datapath.linux.commands import CommandError, at_normal_priority, find_program, run_command
+from nfvportal.datapath.linux.daemons import process_end
 
 logger = logging.getLogger(__name__)
 SYSTEMD: Final = Path("/run/systemd/system")

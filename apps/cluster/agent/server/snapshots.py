@@ -23,7 +23,7 @@ from apps.cluster.agent.drivers.values import RefusedError
 from apps.cluster.agent.server.etcd_admin import EtcdAdmin
 from apps.cluster.agent.server.process import FULL_BELOW_BYTES
 from apps.cluster.agent.server.spec import ServerSpec
-from nfvportal.linux.commands import run_command
+from nfvportal.datapath.linux.commands import run_command
 
 logger = logging.getLogger(__name__)
 FOLDER: Final = "snapshots"

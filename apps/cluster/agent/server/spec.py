@@ -6,8 +6,8 @@ from dataclasses import MISSING, dataclass, field, fields
 from typing import Any, Final
 
 from apps.cluster.agent.drivers.values import Access
-from nfvportal.lib.checks import choice_of, list_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, list_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
 
 SERVERS_MAX: Final = 20
 SNAPSHOTS_MAX: Final = 100

@@ -10,11 +10,11 @@ from typing import Final
 
 from apps.cluster.agent.server.process import ServerProcess
 from apps.cluster.formats import p4
-from nfvportal.linux.commands import CommandError, find_program, run_command
-from nfvportal.linux.confinement import Confinement, program_paths
-from nfvportal.linux.nftables import NftTable, chain
-from nfvportal.linux.numbers import P4_INPUT, P4_OUTPUT
-from nfvportal.linux.syscalls import offloads_off, set_interface_up
+from nfvportal.datapath.linux.commands import CommandError, find_program, run_command
+from nfvportal.datapath.linux.confinement import Confinement, program_paths
+from nfvportal.datapath.linux.nftables import NftTable, chain
+from nfvportal.datapath.linux.numbers import P4_INPUT, P4_OUTPUT
+from nfvportal.datapath.linux.syscalls import offloads_off, set_interface_up
 
 # Program -> the project that provides it.
 TOOLS: Final = {"p4c": "p4c", "simple_switch": "BMv2", "simple_switch_CLI": "BMv2"}

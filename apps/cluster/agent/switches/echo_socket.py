@@ -10,7 +10,7 @@ import time
 from typing import Final
 
 from nfvportal.agent.probe_socket import DSCP_CS6, PRIORITY_CONTROL, SO_TIMESTAMPNS, Arrivals
-from nfvportal.linux.icmp import echo_body, echo_request, reply_socket
+from nfvportal.datapath.linux.icmp import echo_body, echo_request, reply_socket
 
 # The sequence number; then ours: a secret, so that nobody answers for the neighbour, the probe's number, and its time.
 _BODY: Final = struct.Struct("!2xH8sQd")

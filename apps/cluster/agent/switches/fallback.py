@@ -10,8 +10,8 @@ from apps.cluster.agent.switches.spec import ClusterRoutes, FallbackSpec, LinkPa
 from apps.cluster.engine.routes.adjacency import PORT, Adjacency
 from apps.cluster.engine.routes.fallback import Adverts, Decision, Router, decide
 from nfvportal.agent.probe_socket import ProbeSocket
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Route
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Route
 
 PREFIX_BYTES: Final = 8  # a datagram starts with the number of its cluster
 

@@ -10,8 +10,8 @@ from typing import Any, Final
 from apps.cluster.agent.switches.bmv2 import TOOLS, Bmv2
 from apps.cluster.formats.p4 import P4Spec, parse_p4_spec
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import ProgramMissingError, find_program
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program
 
 logger = logging.getLogger(__name__)
 WATCH_EVERY_S: Final = 0.5

@@ -28,10 +28,10 @@ from apps.cluster.engine.link_watch import INTERVAL_S, LinkWatch
 from apps.cluster.engine.routes.values import SYSCTLS, RoutedPort
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Netlink
-from nfvportal.linux.realtime import use_realtime
-from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Netlink
+from nfvportal.datapath.linux.realtime import use_realtime
+from nfvportal.datapath.linux.sysctls import ensure_sysctl, read_sysctl
 
 logger = logging.getLogger(__name__)
 RECONCILE_EVERY_S: Final = 5.0

@@ -14,9 +14,9 @@ from typing import Final
 
 from apps.cluster.agent.switches.spec import ClusterRoutes
 from apps.cluster.engine.routes.values import FROM_MEMBER, RoutedPort
-from nfvportal.linux import netlink
-from nfvportal.linux.netlink import EXISTS, GONE, Netlink, Route, Rule
-from nfvportal.linux.numbers import (
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.netlink import EXISTS, GONE, Netlink, Route, Rule
+from nfvportal.datapath.linux.numbers import (
     PROTECTION_PROTOCOL,
     PROTECTION_RULES,
     PROTECTION_TABLES,

@@ -16,9 +16,9 @@ from typing import Any, Final, NamedTuple
 from apps.cluster.engine.routes.fallback import COST_MAX_US
 from apps.cluster.engine.routes.values import FROM_MEMBER, LINKS_MAX, SWITCHES_MAX, RoutedPort, SwitchTable
 from apps.cluster.engine.values import MAX_MEMBERS
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.lib.checks import choice_of, fields_of, list_of, object_of, text_of, whole_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import choice_of, fields_of, list_of, object_of, text_of, whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
 
 CLUSTERS_MAX: Final = 100
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from apps.cluster.engine.values import MAX_MEMBERS
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 SWITCHES_MAX: Final = 100
 LINKS_MAX: Final = 200

@@ -8,8 +8,8 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 from apps.cluster.formats.gameday import gamedays
 from apps.cluster.models import Cluster
 from apps.cluster.services.gamedays import gameday_run
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.client import LabRefused, LabUnavailable
-from nfvportal.lib.errors import InvalidInputError
 
 
 class Command(BaseCommand):

@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 
 from apps.mptcp.engine.thresholds import SURPLUS_DEVIATIONS, SURPLUS_RATIO, SURPLUS_SAMPLES_MIN
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 
 @inlined

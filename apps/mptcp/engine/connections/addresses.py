@@ -16,7 +16,7 @@ from apps.mptcp.engine.connections.domain import Announced, Domain
 from apps.mptcp.engine.packets.records import Has, address_text
 from apps.mptcp.engine.subflows import layout
 from apps.mptcp.engine.thresholds import SIBLINGS_MAX
-from nfvportal.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled
 
 
 class AddressPacket(NamedTuple):

@@ -12,7 +12,7 @@ from apps.mptcp.engine.answers.values import Change, ChangeKind
 from apps.mptcp.engine.connections.domain import Announced, Domain
 from apps.mptcp.engine.subflows import layout
 from apps.mptcp.engine.subflows.learning import release
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 
 @inlined

@@ -19,7 +19,7 @@ from apps.mptcp.engine.evidence.links import EDGE
 from apps.mptcp.engine.evidence.tokens import HOLDER, HOLDERS_USED
 from apps.mptcp.engine.subflows.layout import SUBFLOW
 from apps.mptcp.engine.thresholds import AssociatorConfig
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 MAGIC: Final = b"NFVMPTCP"
 VERSION: Final = 4

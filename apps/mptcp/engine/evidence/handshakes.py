@@ -18,7 +18,7 @@ from apps.mptcp.engine.packets.records import Has, TcpFlag
 from apps.mptcp.engine.subflows import layout, learning
 from apps.mptcp.engine.subflows.learning import mix
 from apps.mptcp.engine.subflows.sequence_numbers import add_data, forget, lift
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 # Where an address is an alias of the one that stands for its host.
 ALIAS: Final = np.dtype([("hi", "u8"), ("lo", "u8"), ("to_hi", "u8"), ("to_lo", "u8"), ("is_used", "u8")])

@@ -8,7 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from apps.mptcp.engine.answers.values import HARD, EvidenceKind
-from nfvportal.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled
 
 EDGE: Final = np.dtype(
     [

@@ -17,7 +17,7 @@ from apps.mptcp.engine import thresholds
 from apps.mptcp.engine.evidence.handshakes import are_two, count_of
 from apps.mptcp.engine.subflows import layout
 from apps.mptcp.engine.subflows.sequence_numbers import count_points, point
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 UNKNOWN, HOLDS, OUTSIDE, VETO = 0, 1, 2, 3
 UNPACED_BYTES: Final = 65_536.0  # the burst assumed where no rate is known

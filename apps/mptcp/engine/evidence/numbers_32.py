@@ -17,7 +17,7 @@ from apps.mptcp.engine import thresholds
 from apps.mptcp.engine.connections.groups import Siblings
 from apps.mptcp.engine.evidence.numbers_64 import KNOWN_32, KNOWN_64, UNKNOWN, Units, meeting_intervals
 from apps.mptcp.engine.subflows.sequence_numbers import point
-from nfvportal.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled
 
 WIDEST_BYTES: Final = 1 << 31
 

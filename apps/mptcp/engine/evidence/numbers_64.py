@@ -14,7 +14,7 @@ from apps.mptcp.engine.answers.values import EvidenceKind
 from apps.mptcp.engine.connections.groups import Siblings
 from apps.mptcp.engine.evidence.links import CODE
 from apps.mptcp.engine.thresholds import AFTER_KEY_BYTES, CROWD_MIN
-from nfvportal.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled
 
 UNKNOWN, KNOWN_32, KNOWN_64 = 0, 1, 2
 # Verdicts: the code of the evidence, or none.

@@ -12,7 +12,7 @@ import numpy as np
 from apps.mptcp.engine.subflows import layout
 from apps.mptcp.engine.subflows.learning import mix
 from apps.mptcp.engine.thresholds import CROWD_MIN, NAMES_EACH_MAX
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 # What a name is.
 TOKEN, KEY, FIN_64, FIN_32 = range(4)

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from apps.mptcp.engine.packets.ip_and_tcp import CAPTURED, LINK, SIZE, START, TIME
 from apps.mptcp.engine.packets.octets import u8
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 Octets = NDArray[np.uint8]
 Integers = NDArray[np.int64]

@@ -16,7 +16,7 @@ from apps.mptcp.engine.packets.mptcp_options import KEPT, MPTCP, Counts, Row, re
 from apps.mptcp.engine.packets.octets import Octets, u8, u16, u32, u64
 from apps.mptcp.engine.packets.records import IPV4_MAPPED, TcpFlag
 from apps.mptcp.engine.packets.tunnels import ESP, ip_behind, is_tunnel, type_in_tunnel
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 # Columns of a frame that is to be read.
 START, CAPTURED, SIZE, LINK, TIME = range(5)

@@ -10,7 +10,7 @@ from typing import Final
 from apps.mptcp.engine.packets import counts as why
 from apps.mptcp.engine.packets.octets import Octets, u8, u16, u32
 from apps.mptcp.engine.packets.tunnels import LAYERS_MAX, TYPE_FRAME, TYPE_IP, TYPE_MPLS, TYPE_PPP
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.jit.kernels import inlined
 
 ETHERNET, PPP, PPP_SERIAL, PPP_ETHER, PPP_DIRECTION, SLL, SLL2 = 1, 9, 50, 51, 204, 113, 276
 NULL, LOOP, RAW_DLT, RAW_DLT_BSD, RAW, IPV4, IPV6, MPLS, NFLOG = 0, 108, 12, 14, 101, 228, 229, 219, 239

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 from apps.mptcp.engine.packets import counts as why
 from apps.mptcp.engine.packets.octets import Octets, ending_at, u8, u16, u32, u64
 from apps.mptcp.engine.packets.records import IPV4_MAPPED, Has, TcpFlag
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.jit.kernels import inlined
 
 Counts = NDArray[np.int64]
 Row = Any  # a record of ``records.RECORD``

@@ -13,7 +13,7 @@ from typing import Final
 import numpy as np
 
 from apps.mptcp.engine.packets.records import COLUMNS, PacketRecords
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 # A batch that does not deflate at all still fits into one frame of the agent's protocol (256 KiB).
 BATCH_RECORDS_MAX: Final = 1024

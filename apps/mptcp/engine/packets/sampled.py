@@ -14,7 +14,7 @@ from apps.mptcp.engine.packets.capture_blocks import word
 from apps.mptcp.engine.packets.ip_and_tcp import read_frame
 from apps.mptcp.engine.packets.link_layers import RAW
 from apps.mptcp.engine.packets.records import RECORD, PacketRecords
-from nfvportal.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled
 
 _HEADER_BYTES: Final = 16
 _IS_LITTLE: Final = sys.byteorder == "little"

@@ -10,7 +10,7 @@ from typing import Final
 
 from apps.mptcp.engine.packets import counts as why
 from apps.mptcp.engine.packets.octets import Octets, u8, u16
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.jit.kernels import inlined
 
 # EtherTypes, and one of our own for IP of either version.
 TYPE_IPV4, TYPE_IPV6, TYPE_FRAME, TYPE_PPP, TYPE_PPPOE = 0x0800, 0x86DD, 0x6558, 0x880B, 0x8864

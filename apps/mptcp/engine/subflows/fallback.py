@@ -5,7 +5,7 @@ from typing import Any, Final
 import numpy as np
 
 from apps.mptcp.engine.subflows import layout
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.jit.kernels import inlined
 
 # Why, as stored in the record.
 PLAIN_ANSWER, MIRRORED_OPTIONS, CHECKSUM, INFINITE_MAPPING, NO_OPTIONS = range(1, 6)

@@ -15,7 +15,7 @@ from apps.mptcp.engine.subflows.fallback import is_unmapped
 from apps.mptcp.engine.subflows.port_reuse import has_jumped, is_new_epoch
 from apps.mptcp.engine.subflows.sequence_numbers import add_ack, add_data_fin, add_mapping, forget
 from apps.mptcp.engine.thresholds import QUIET_US
-from nfvportal.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 Rows = NDArray[Any]
 

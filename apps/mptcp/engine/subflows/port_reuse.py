@@ -17,7 +17,7 @@ from apps.mptcp.engine.thresholds import (
     OUTLIER_BYTES,
     QUIET_US,
 )
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.jit.kernels import inlined
 
 
 @inlined

@@ -12,7 +12,7 @@ from apps.mptcp.engine.packets.records import Has
 from apps.mptcp.engine.subflows import layout
 from apps.mptcp.engine.subflows.fallback import INFINITE_MAPPING, fall_back
 from apps.mptcp.engine.thresholds import OUTLIER_BYTES, OUTLIERS_BELIEVED
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.jit.kernels import inlined
 
 PAST_STEP_US: Final = 1_000_000
 NEVER_US: Final = -(1 << 62)

@@ -8,9 +8,9 @@ from typing import Final
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.formats.lan_spec import HELPERS, PROTOCOLS
 from nfvportal.agent.role import RoleContext
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.nftables import NFT_TIMEOUT_S, NftTable, chain
-from nfvportal.linux.numbers import CONNECTION_HELPERS
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.nftables import NFT_TIMEOUT_S, NftTable, chain
+from nfvportal.datapath.linux.numbers import CONNECTION_HELPERS
 
 TABLE: Final = "nfvportal_wan_helpers"
 

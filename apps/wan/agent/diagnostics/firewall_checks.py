@@ -13,12 +13,12 @@ from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.firewall import Packets, Table, range_of, verdicts_of
 from apps.wan.engine.firewall_rules import iptables_tables, nft_table
 from apps.wan.formats.pair_spec import TUNNEL_NAME, GatewayLink, PairSpec
-from nfvportal.linux.commands import CommandError, ProgramMissingError, run_command
-from nfvportal.linux.conntrack import table_fill
-from nfvportal.linux.nft_listing import nft_entries
-from nfvportal.linux.nftables import FAMILIES
-from nfvportal.linux.numbers import PROXY_MARK
-from nfvportal.linux.uplinks import interface_addresses
+from nfvportal.datapath.linux.commands import CommandError, ProgramMissingError, run_command
+from nfvportal.datapath.linux.conntrack import table_fill
+from nfvportal.datapath.linux.nft_listing import nft_entries
+from nfvportal.datapath.linux.nftables import FAMILIES
+from nfvportal.datapath.linux.numbers import PROXY_MARK
+from nfvportal.datapath.linux.uplinks import interface_addresses
 
 HOOKS: Final = ("input", "forward", "postrouting")
 IPTABLES: Final = {"ip": "iptables", "ip6": "ip6tables"}

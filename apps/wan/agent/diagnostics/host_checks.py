@@ -15,9 +15,9 @@ from apps.wan.agent.shared.sources import lan_source
 from apps.wan.engine.addresses import version_of
 from apps.wan.engine.diagnosis import Result
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.icmp import echo_request
-from nfvportal.linux.netlink import family_of
-from nfvportal.linux.uplinks import interface_addresses
+from nfvportal.datapath.linux.icmp import echo_request
+from nfvportal.datapath.linux.netlink import family_of
+from nfvportal.datapath.linux.uplinks import interface_addresses
 
 RESOLV_CONF = Path("/etc/resolv.conf")
 MAX_RESOLVERS: Final = 3  # the C library ignores the rest

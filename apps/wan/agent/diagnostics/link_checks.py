@@ -15,9 +15,9 @@ from apps.wan.engine.addresses import version_of
 from apps.wan.engine.diagnosis import Result, is_private, private_endpoint
 from apps.wan.engine.pair_verdict import RECEIVING
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
-from nfvportal.lib.probe_codec import SIZES
-from nfvportal.linux.netlink import Netlink
-from nfvportal.linux.uplinks import find_uplink, interface_addresses
+from nfvportal.common.probe_codec import SIZES
+from nfvportal.datapath.linux.netlink import Netlink
+from nfvportal.datapath.linux.uplinks import find_uplink, interface_addresses
 
 ARP: Final = Path("/proc/thread-self/net/arp")
 

@@ -40,7 +40,7 @@ from apps.wan.engine.pair_verdict import RECEIVING
 from apps.wan.formats.gateway_spec import CheckRequest
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.linux.nft_state import generation
+from nfvportal.datapath.linux.nft_state import generation
 
 logger = logging.getLogger(__name__)
 WATCH_EVERY_S = 10.0

@@ -12,8 +12,8 @@ from typing import Any, Final
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.formats.pair_spec import Drill, PairSpec
-from nfvportal.linux.nftables import FAMILIES, NftTable
-from nfvportal.linux.numbers import FAILOVER_TEST
+from nfvportal.datapath.linux.nftables import FAMILIES, NftTable
+from nfvportal.datapath.linux.numbers import FAILOVER_TEST
 
 TABLE: Final = "nfvportal_wan_drills"
 _DROP: Final = 'drop comment "a failover test has cut this link"'

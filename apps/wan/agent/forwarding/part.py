@@ -7,7 +7,13 @@ from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.role import RoleContext
-from nfvportal.linux.sysctls import FORWARDING, forward_ipv4, forward_ipv6, read_sysctl, restore_sysctls
+from nfvportal.datapath.linux.sysctls import (
+    FORWARDING,
+    forward_ipv4,
+    forward_ipv6,
+    read_sysctl,
+    restore_sysctls,
+)
 
 
 class ForwardingPart(Part):

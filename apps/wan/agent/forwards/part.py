@@ -12,10 +12,17 @@ from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED
 from apps.wan.formats.lan_spec import PROTOCOLS, PROVIDERS, Forward
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.conntrack import DESTINATION_NAT, SEEN_REPLY, Connection, Flow, connections, forget
-from nfvportal.linux.listeners import listeners
-from nfvportal.linux.nftables import NftTable
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.conntrack import (
+    DESTINATION_NAT,
+    SEEN_REPLY,
+    Connection,
+    Flow,
+    connections,
+    forget,
+)
+from nfvportal.datapath.linux.listeners import listeners
+from nfvportal.datapath.linux.nftables import NftTable
 
 _NUMBERS: Final[Mapping[int, str]] = {socket.IPPROTO_TCP: "tcp", socket.IPPROTO_UDP: "udp"}
 

@@ -11,8 +11,8 @@ from apps.wan.agent.shared.marks import HAIRPIN_MARK
 from apps.wan.agent.shared.nft import interface_set, prefix_set
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.lan_spec import PROTOCOLS, PROVIDERS, Forward
-from nfvportal.linux.nftables import chain, listed
-from nfvportal.linux.numbers import HAIRPIN_MARKING, HAIRPIN_NAT, PORT_FORWARDING
+from nfvportal.datapath.linux.nftables import chain, listed
+from nfvportal.datapath.linux.numbers import HAIRPIN_MARKING, HAIRPIN_NAT, PORT_FORWARDING
 
 TABLE: Final = "nfvportal_wan_forwards"
 _HAIRPIN: Final = f"meta mark {HAIRPIN_MARK:#x}"

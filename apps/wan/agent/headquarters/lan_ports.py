@@ -8,8 +8,8 @@ from apps.wan.agent.shared.uplinks import NOT_LAN
 from apps.wan.engine.site_prefixes import containing, is_default_route
 from apps.wan.formats.pair_spec import TUNNEL_NAME
 from nfvportal.agent.files import read_json, replace_json
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Netlink
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Netlink
 
 
 class LanPorts:

@@ -17,7 +17,7 @@ from apps.wan.formats.gateway_spec import AskedPair
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 TICK_S: Final = 0.125
 

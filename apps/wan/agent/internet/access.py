@@ -27,20 +27,20 @@ from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
 from nfvportal.agent.guard import Guard
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netfilter import delete_connections
-from nfvportal.linux.netlink import ROUTE_BLACK_HOLE, Netlink, Route, Rule
-from nfvportal.linux.nftables import NftTable
-from nfvportal.linux.numbers import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netfilter import delete_connections
+from nfvportal.datapath.linux.netlink import ROUTE_BLACK_HOLE, Netlink, Route, Rule
+from nfvportal.datapath.linux.nftables import NftTable
+from nfvportal.datapath.linux.numbers import (
     BGP_PROTOCOL,
     INTERNET_FALLBACK_RULES,
     INTERNET_MARKS,
     INTERNET_PROTOCOL,
     INTERNET_RULE,
 )
-from nfvportal.linux.policy_routes import BLACK_HOLE_METRIC, PolicyRoutes
-from nfvportal.linux.sysctls import loosen_filters
-from nfvportal.linux.uplinks import KnownUplinks
+from nfvportal.datapath.linux.policy_routes import BLACK_HOLE_METRIC, PolicyRoutes
+from nfvportal.datapath.linux.sysctls import loosen_filters
+from nfvportal.datapath.linux.uplinks import KnownUplinks
 
 logger = logging.getLogger(__name__)
 # How nft reports an expression whose module is missing.

@@ -4,8 +4,14 @@ import socket
 from itertools import islice
 from typing import Final
 
-from nfvportal.linux.conntrack import SEEN_REPLY, SOURCE_NAT, TCP_ESTABLISHED, Connection, connections
-from nfvportal.linux.sysctls import read_sysctl
+from nfvportal.datapath.linux.conntrack import (
+    SEEN_REPLY,
+    SOURCE_NAT,
+    TCP_ESTABLISHED,
+    Connection,
+    connections,
+)
+from nfvportal.datapath.linux.sysctls import read_sysctl
 
 MAX_CONNECTIONS: Final = 20_000
 # The kernel remembers a TCP connection for days after its host has left.

@@ -10,8 +10,8 @@ from apps.wan.engine.internet_policy import FALLBACK, HEADQUARTERS, LOCAL
 from apps.wan.engine.provider_health import DOWN
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
-from nfvportal.linux.numbers import INTERNET_CONNECTIONS
-from nfvportal.linux.trace_records import Trace
+from nfvportal.datapath.linux.numbers import INTERNET_CONNECTIONS
+from nfvportal.datapath.linux.trace_records import Trace
 
 
 class InternetPart(Part):

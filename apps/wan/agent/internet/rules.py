@@ -14,8 +14,8 @@ from apps.wan.agent.shared.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDE
 from apps.wan.agent.shared.nft import interface_set, matches_of, prefix_set
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
-from nfvportal.linux.nftables import FAMILIES, chain, listed, quoted
-from nfvportal.linux.numbers import (
+from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, quoted
+from nfvportal.datapath.linux.numbers import (
     AFTER_DNAT,
     AFTER_SNAT,
     DNS_REDIRECTION,

@@ -15,10 +15,10 @@ from apps.wan.agent.lan.leases import LeaseFile
 from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import CommandError, find_program, require_program, run_program
-from nfvportal.linux.daemons import Daemon
-from nfvportal.linux.uplinks import held_addresses
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import CommandError, find_program, require_program, run_program
+from nfvportal.datapath.linux.daemons import Daemon
+from nfvportal.datapath.linux.uplinks import held_addresses
 
 COMMAND: Final = "dnsmasq --conf-file={}.conf --pid-file={}.pid --dhcp-leasefile={}.leases"
 # A lease that it does not know, as one of the site's other gateway, is renewed.

@@ -8,11 +8,11 @@ from typing import Final
 from apps.wan.engine.addresses import version_of
 from apps.wan.formats.lan_spec import Network
 from nfvportal.agent.files import read_json, replace_json
-from nfvportal.linux.commands import CommandError, run_program
-from nfvportal.linux.neighbours import announce_address
-from nfvportal.linux.netlink import Link, Netlink
-from nfvportal.linux.repairs import record_check
-from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
+from nfvportal.datapath.linux.commands import CommandError, run_program
+from nfvportal.datapath.linux.neighbours import announce_address
+from nfvportal.datapath.linux.netlink import Link, Netlink
+from nfvportal.datapath.linux.repairs import record_check
+from nfvportal.datapath.linux.sysctls import ensure_sysctl, read_sysctl
 
 LOOPBACK: Final = "lo"
 Place = tuple[str, str]

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 from apps.wan.engine.lan_values import LABEL
 from apps.wan.formats.lan_spec import MAX_HOSTS, Host, LanSpec
-from nfvportal.inputs.records import read_record
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import read_record
 
 # For a lease of the site's other gateway, whose expiry is not sent along.
 INHERITED_S: Final = 12 * 3600

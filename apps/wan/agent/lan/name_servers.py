@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from math import inf
 
 from apps.wan.agent.lan.dnsmasq import NameServer
-from nfvportal.linux.netlink import family_of
+from nfvportal.datapath.linux.netlink import family_of
 
 EVERY_S, TIMEOUT_S, MISS_COUNT = 30.0, 4.0, 3
 _DNS_PORT, _RECURSIVE, _SOA, _INTERNET = 53, 0x0100, 6, 1

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from apps.wan.formats.lan_spec import Network
 from nfvportal.agent.files import read_json, replace_json
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 # Repeated for the advertised lifetime of a prefix, because a host may be asleep.
 EVERY_S, REPEAT_COUNT = 30.0, 120

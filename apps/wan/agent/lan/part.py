@@ -21,10 +21,10 @@ from apps.wan.engine.zones import TRUSTED
 from apps.wan.formats.lan_spec import NO_LAN
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Route, Rule
-from nfvportal.linux.numbers import LAN_PROTOCOL, LAN_RULE, LAN_TABLE
-from nfvportal.linux.policy_routes import PolicyRoutes
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Route, Rule
+from nfvportal.datapath.linux.numbers import LAN_PROTOCOL, LAN_RULE, LAN_TABLE
+from nfvportal.datapath.linux.policy_routes import PolicyRoutes
 
 # Samples are lost while the portal is down, so unchanged leases are sent again.
 LEASES_AGAIN_S: Final = 60.0

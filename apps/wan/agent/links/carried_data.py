@@ -4,8 +4,8 @@ import contextlib
 import socket
 from collections import Counter
 
-from nfvportal.lib.probe_codec import HEADER_BYTES
-from nfvportal.linux.netlink import ETHERNET_BYTES, Link, Netlink
+from nfvportal.common.probe_codec import HEADER_BYTES
+from nfvportal.datapath.linux.netlink import ETHERNET_BYTES, Link, Netlink
 
 WIREGUARD_BLOCK_BYTES = WIREGUARD_HEADER_BYTES = WIREGUARD_TAG_BYTES = 16
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from apps.wan.agent.links.site_pair import QualityWindow
 from apps.wan.agent.shared.part import GatewayState
 from apps.wan.formats.pair_spec import GatewayLink
-from nfvportal.linux.netlink import InterfaceCounters, Netlink
+from nfvportal.datapath.linux.netlink import InterfaceCounters, Netlink
 
 _Rates = tuple[int, int] | tuple[None, None]
 

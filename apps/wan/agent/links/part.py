@@ -19,10 +19,10 @@ from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.formats.gateway_spec import AskedPair
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.neighbours import make_room_for_neighbours
-from nfvportal.linux.sysctls import loosen_filters
-from nfvportal.linux.trace_records import Trace
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.neighbours import make_room_for_neighbours
+from nfvportal.datapath.linux.sysctls import loosen_filters
+from nfvportal.datapath.linux.trace_records import Trace
 
 SILENT_PASSES: Final = 5
 

@@ -17,8 +17,8 @@ from apps.wan.agent.shared.part import Hearing
 from apps.wan.engine.silence_habit import SilenceHabit
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.probe_socket import ProbeSocket
-from nfvportal.linux.descriptors import readable
-from nfvportal.linux.realtime import use_realtime
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.linux.realtime import use_realtime
 
 logger = logging.getLogger(__name__)
 

@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from itertools import islice
 
 from apps.wan.engine.unacknowledged import Acknowledged
-from nfvportal.linux.netlink import ARPHRD_ETHER
-from nfvportal.linux.numbers import ROUTED_RESERVATION_MARK
-from nfvportal.plane.packet_filter import Op, Step, assembled
-from nfvportal.plane.packet_ring import BLOCK_BYTES, PacketRing
+from nfvportal.datapath.linux.netlink import ARPHRD_ETHER
+from nfvportal.datapath.linux.numbers import ROUTED_RESERVATION_MARK
+from nfvportal.datapath.plane.packet_filter import Op, Step, assembled
+from nfvportal.datapath.plane.packet_ring import BLOCK_BYTES, PacketRing
 
 KEEP_S = 0.2
 RETIRE_MS = 5

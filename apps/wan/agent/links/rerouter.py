@@ -19,10 +19,10 @@ from apps.wan.agent.shared.marks import id_of
 from apps.wan.agent.shared.uplinks import Surroundings, look_around
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux import netlink
-from nfvportal.linux.netlink import Netlink, NetlinkError
-from nfvportal.linux.numbers import SITE_PROTOCOL
-from nfvportal.linux.repairs import record_repair
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.netlink import Netlink, NetlinkError
+from nfvportal.datapath.linux.numbers import SITE_PROTOCOL
+from nfvportal.datapath.linux.repairs import record_repair
 
 logger = logging.getLogger(__name__)
 MAX_RETRIES = 5

@@ -21,8 +21,8 @@ from apps.wan.engine.map_planner import Move, Usable, plan_pair
 from apps.wan.engine.path_mtu import PathMtu
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 from nfvportal.agent.probe_socket import ProbeSocket
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.probe_exchange import ProbeExchange, Start
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.probe_exchange import ProbeExchange, Start
 
 logger = logging.getLogger(__name__)
 SAMPLE_EVERY_S = 0.25

@@ -26,8 +26,8 @@ from apps.wan.engine.addresses import is_within, of_version, version_of
 from apps.wan.engine.internet_policy import PRIVATE
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, PairSpec
-from nfvportal.linux import netlink
-from nfvportal.linux.netlink import (
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.netlink import (
     EXISTS,
     GONE,
     ROUTE_BLACK_HOLE,
@@ -38,8 +38,8 @@ from nfvportal.linux.netlink import (
     Route,
     Rule,
 )
-from nfvportal.linux.numbers import FORMER_SITE_TABLES, SITE_PROTOCOL, SITE_RULES, SITE_TABLES
-from nfvportal.linux.policy_routes import BLACK_HOLE_METRIC, LEARNED_METRIC, LEAST_MTU_6
+from nfvportal.datapath.linux.numbers import FORMER_SITE_TABLES, SITE_PROTOCOL, SITE_RULES, SITE_TABLES
+from nfvportal.datapath.linux.policy_routes import BLACK_HOLE_METRIC, LEARNED_METRIC, LEAST_MTU_6
 
 # Rules follow by falling length of their pair's shortest remote prefix, from /128 on.
 _LONGEST = 128

@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from apps.wan.agent.proxy.relay import Address
-from nfvportal.linux.netfilter import log_socket, logged_packets
-from nfvportal.linux.numbers import PROXY_HANDLE, PROXY_LOG_GROUP
+from nfvportal.datapath.linux.netfilter import log_socket, logged_packets
+from nfvportal.datapath.linux.numbers import PROXY_HANDLE, PROXY_LOG_GROUP
 
 # Further handshakes complete at once, so that a scan of dead addresses holds up nobody.
 MAX_PENDING, MAX_REFUSED = 1024, 65_536

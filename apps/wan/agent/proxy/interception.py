@@ -26,13 +26,13 @@ from apps.wan.agent.shared.marks import IS_RESERVED
 from apps.wan.engine.addresses import EVERYWHERE, of_version
 from apps.wan.engine.multipath_switches import SENDER_SWITCHES
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import CommandTimeoutError
-from nfvportal.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
-from nfvportal.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
-from nfvportal.linux.nft_state import table_dormancy
-from nfvportal.linux.nftables import NftTable, chain, has_table, nft
-from nfvportal.linux.numbers import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import CommandTimeoutError
+from nfvportal.datapath.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
+from nfvportal.datapath.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
+from nfvportal.datapath.linux.nft_state import table_dormancy
+from nfvportal.datapath.linux.nftables import NftTable, chain, has_table, nft
+from nfvportal.datapath.linux.numbers import (
     PROXY_BEFORE_INPUT,
     PROXY_DISCARD,
     PROXY_ENDPOINTS,
@@ -45,8 +45,8 @@ from nfvportal.linux.numbers import (
     PROXY_RULE,
     STEERING_PROTOCOL,
 )
-from nfvportal.linux.policy_routes import PolicyRoutes
-from nfvportal.linux.repairs import record_check
+from nfvportal.datapath.linux.policy_routes import PolicyRoutes
+from nfvportal.datapath.linux.repairs import record_check
 
 logger = logging.getLogger(__name__)
 

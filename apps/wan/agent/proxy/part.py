@@ -12,8 +12,8 @@ from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.trace_records import Packet, Trace
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.trace_records import Packet, Trace
 
 # How long a fault may last, by its place: the other gateway must apply the same change, and a process must start.
 GRACE_S: Final = {"here": 0.0, "peer": 10.0, "process": 30.0}

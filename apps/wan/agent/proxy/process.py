@@ -46,7 +46,7 @@ from apps.wan.agent.proxy.relay import (
     open_socket,
     read_exactly,
 )
-from nfvportal.linux.confinement import Confinement
+from nfvportal.datapath.linux.confinement import Confinement
 
 NONCE_BYTES: Final = 16
 READY_COUNT: Final = 4

@@ -18,9 +18,9 @@ from typing import Final
 
 from apps.wan.agent.proxy.process import MAX_LINE_BYTES, End, Fault, Order, Report
 from nfvportal.agent.role import end_task
-from nfvportal.linux.commands import at_normal_priority
-from nfvportal.linux.daemons import in_own_scope
-from nfvportal.plane.sources import child_environment
+from nfvportal.datapath.linux.commands import at_normal_priority
+from nfvportal.datapath.linux.daemons import in_own_scope
+from nfvportal.datapath.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)
 RESTART_PAUSE_S: Final = 1.0

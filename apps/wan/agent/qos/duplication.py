@@ -15,8 +15,8 @@ from apps.wan.agent.shared.marks import IS_RESERVED
 from apps.wan.agent.shared.nft import matches_of, place_of
 from apps.wan.engine.addresses import of_version
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
-from nfvportal.linux.nftables import NftTable, nft
-from nfvportal.linux.numbers import DEDUPLICATION, DUPLICATION
+from nfvportal.datapath.linux.nftables import NftTable, nft
+from nfvportal.datapath.linux.numbers import DEDUPLICATION, DUPLICATION
 
 logger = logging.getLogger(__name__)
 TABLE: Final = "nfvportal_wan_copies"

@@ -14,8 +14,8 @@ from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.shared.queue_layout import class_id, lanes_of
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
-from nfvportal.linux.queues import MAJOR
-from nfvportal.linux.trace_records import Trace
+from nfvportal.datapath.linux.queues import MAJOR
+from nfvportal.datapath.linux.trace_records import Trace
 
 
 class NamesPart(Part):

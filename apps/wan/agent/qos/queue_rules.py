@@ -13,9 +13,9 @@ from apps.wan.agent.shared.nft import matches_of, place_of, reservation_matches
 from apps.wan.agent.shared.queue_layout import Lane, class_id
 from apps.wan.engine.addresses import version_of
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.icmp import HAS_MAGIC
-from nfvportal.linux.nftables import FAMILIES, chain
-from nfvportal.linux.numbers import CLASS_QUEUEING, QUEUE_EGRESS, QUEUE_INGRESS
+from nfvportal.datapath.linux.icmp import HAS_MAGIC
+from nfvportal.datapath.linux.nftables import FAMILIES, chain
+from nfvportal.datapath.linux.numbers import CLASS_QUEUEING, QUEUE_EGRESS, QUEUE_INGRESS
 
 TABLE: Final = "nfvportal_wan_classes"
 # Limited, because hosts may use the portal's address too. What exceeds this is queued.

@@ -19,11 +19,11 @@ from apps.wan.agent.shared.queue_layout import REPLAY_CLASS, Lane, class_id, lan
 from apps.wan.engine.reservations import Grant
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.portal_routes import ROUTES
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.probe_codec import HEADER_BYTES, PROBE_BYTES
-from nfvportal.linux.netlink import ETHERNET_BYTES, QueueCounters
-from nfvportal.linux.nftables import NftTable
-from nfvportal.linux.queues import HANDLE, HtbTrees, Tree, add_ifbs, prune_ifbs
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.probe_codec import HEADER_BYTES, PROBE_BYTES
+from nfvportal.datapath.linux.netlink import ETHERNET_BYTES, QueueCounters
+from nfvportal.datapath.linux.nftables import NftTable
+from nfvportal.datapath.linux.queues import HANDLE, HtbTrees, Tree, add_ifbs, prune_ifbs
 
 # Of the rate that probes leave of a link, so that the queue forms here.
 RATE_SHARE: Final = 0.995

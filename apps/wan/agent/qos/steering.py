@@ -16,10 +16,10 @@ from apps.wan.agent.shared.marks import id_of
 from apps.wan.agent.shared.nft import matches_of
 from apps.wan.engine.addresses import EVERYWHERE, version_of
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.netlink import Route, Rule
-from nfvportal.linux.nftables import FAMILIES, NftTable
-from nfvportal.linux.numbers import CLASS_STEERING, DETOUR_RULE, SITE_TABLES, STEERING_PROTOCOL
-from nfvportal.linux.policy_routes import LEAST_MTU_6, PolicyRoutes
+from nfvportal.datapath.linux.netlink import Route, Rule
+from nfvportal.datapath.linux.nftables import FAMILIES, NftTable
+from nfvportal.datapath.linux.numbers import CLASS_STEERING, DETOUR_RULE, SITE_TABLES, STEERING_PROTOCOL
+from nfvportal.datapath.linux.policy_routes import LEAST_MTU_6, PolicyRoutes
 
 TABLE: Final = "nfvportal_wan_ways"
 # Site pairs with their ``class_detours``.

@@ -16,9 +16,9 @@ from apps.wan.agent.shared.marks import mark_of
 from apps.wan.agent.shared.part import GatewayState, LinkHealth, Part
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.nftables import NftTable
-from nfvportal.linux.trace_records import Trace
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.nftables import NftTable
+from nfvportal.datapath.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 REPORT_EVERY_S: Final = 2.0

@@ -15,7 +15,7 @@ from apps.wan.agent.shared.marks import mark_of
 from apps.wan.engine.delay_histogram import bucket_of
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec, ReservationSpec
 from nfvportal.agent.probe_socket import SO_TIMESTAMPNS, Arrivals
-from nfvportal.linux.icmp import MAGIC, echo_request, reply_socket
+from nfvportal.datapath.linux.icmp import MAGIC, echo_request, reply_socket
 
 TICK_S: Final = 0.05
 SLOWEST_TICKS: Final = 20

@@ -11,9 +11,9 @@ from apps.wan.agent.shared.part import LinkHealth
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.reservations import Grant, allocate, reservable
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.netlink import ROUTE_BLACK_HOLE, Route, Rule
-from nfvportal.linux.numbers import RESERVATION_MARKS, RESERVATION_RULE, STEERING_PROTOCOL
-from nfvportal.linux.policy_routes import BLACK_HOLE_METRIC, LEAST_MTU_6, PolicyRoutes
+from nfvportal.datapath.linux.netlink import ROUTE_BLACK_HOLE, Route, Rule
+from nfvportal.datapath.linux.numbers import RESERVATION_MARKS, RESERVATION_RULE, STEERING_PROTOCOL
+from nfvportal.datapath.linux.policy_routes import BLACK_HOLE_METRIC, LEAST_MTU_6, PolicyRoutes
 
 
 @dataclass(frozen=True, slots=True)

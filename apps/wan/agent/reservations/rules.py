@@ -9,9 +9,9 @@ from apps.wan.agent.shared.nft import place_of, reservation_matches
 from apps.wan.agent.shared.queue_layout import reserved_queues
 from apps.wan.engine.addresses import of_version
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.icmp import HAS_MAGIC
-from nfvportal.linux.nftables import FAMILIES, chain, quoted
-from nfvportal.linux.numbers import (
+from nfvportal.datapath.linux.icmp import HAS_MAGIC
+from nfvportal.datapath.linux.nftables import FAMILIES, chain, quoted
+from nfvportal.datapath.linux.numbers import (
     RESERVATION_MARKING,
     RESERVATION_PROBES,
     RESERVATION_QUEUEING,

@@ -27,11 +27,11 @@ from apps.wan.engine.lan_values import is_proxy_subnet
 from apps.wan.formats.gateway_spec import Neighbour
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
-from nfvportal.linux.commands import ProgramMissingError
-from nfvportal.linux.netlink import TABLE_MAIN, Route
-from nfvportal.linux.numbers import BGP_PROTOCOL
-from nfvportal.linux.policy_routes import LEARNED_METRIC, PolicyRoutes
-from nfvportal.linux.uplinks import interface_addresses
+from nfvportal.datapath.linux.commands import ProgramMissingError
+from nfvportal.datapath.linux.netlink import TABLE_MAIN, Route
+from nfvportal.datapath.linux.numbers import BGP_PROTOCOL
+from nfvportal.datapath.linux.policy_routes import LEARNED_METRIC, PolicyRoutes
+from nfvportal.datapath.linux.uplinks import interface_addresses
 
 logger = logging.getLogger(__name__)
 POLL_S: Final = 1.0

@@ -14,8 +14,8 @@ from typing import Final
 from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.engine.site_prefixes import MIN_LENGTH, PRIVATE
 from apps.wan.formats.gateway_spec import Neighbour
-from nfvportal.linux.commands import find_program
-from nfvportal.linux.daemons import Daemon
+from nfvportal.datapath.linux.commands import find_program
+from nfvportal.datapath.linux.daemons import Daemon
 
 COMMAND: Final = "{program} -c {{}}.conf -P {{}}.pid -s {{}}.ctl"
 TIMEOUT_S: Final = 2.0

@@ -5,7 +5,7 @@ from itertools import product
 
 from apps.wan.engine.addresses import version_of
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.nftables import FAMILIES
+from nfvportal.datapath.linux.nftables import FAMILIES
 
 
 def class_detours(pair: PairSpec, mapping: Mapping[str, str]) -> dict[str, dict[int, int]]:

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from nfvportal.linux.icmp import MAGIC, echo_body, echo_request, reply_socket
+from nfvportal.datapath.linux.icmp import MAGIC, echo_body, echo_request, reply_socket
 
 MAX_READS: Final = 256
 MAX_DELAY_S: Final = 3.0

@@ -3,7 +3,7 @@
 from apps.wan.agent.shared.marks import provider_mark
 from apps.wan.agent.shared.part import GatewayState
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
-from nfvportal.linux.trace_records import Trace
+from nfvportal.datapath.linux.trace_records import Trace
 
 
 def exit_of(state: GatewayState, trace: Trace) -> tuple[PairSpec, GatewayLink] | None:

@@ -14,8 +14,8 @@ from typing import Final
 from apps.wan.engine.name_book import NameBook
 from apps.wan.engine.traffic_classes import prefix_match
 from apps.wan.formats.pair_spec import PairSpec, QueuedClass
-from nfvportal.plane.packet_filter import Op, Step, assembled, attach
-from nfvportal.plane.packet_ring import ETH_P_ALL
+from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
+from nfvportal.datapath.plane.packet_ring import ETH_P_ALL
 
 DNS_PORT, MAX_BYTES = 53, 1500
 _ANSWERS: Final = assembled(

@@ -4,7 +4,7 @@ from typing import Final
 
 from apps.wan.engine.reservations import MAX_PER_PAIR
 from apps.wan.formats.pair_spec import PairSpec, Tunnel
-from nfvportal.linux.numbers import INTERNET_CONNECTIONS, RESERVATION_MARKS, SITE_TABLES
+from nfvportal.datapath.linux.numbers import INTERNET_CONNECTIONS, RESERVATION_MARKS, SITE_TABLES
 
 IS_RESERVED: Final = f"meta mark {RESERVATION_MARKS[0]:#x}-{RESERVATION_MARKS[-1]:#x}"
 # The port of a tunnel is at least 10,000, which leaves the numbers below for other uses.

@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv6Address
 from apps.wan.engine.addresses import of_version
 from apps.wan.engine.traffic_classes import Match, ranges_of
 from apps.wan.formats.pair_spec import GatewayLink, ReservationSpec
-from nfvportal.linux.nftables import FAMILIES, named_set
+from nfvportal.datapath.linux.nftables import FAMILIES, named_set
 
 
 def place_of(link: GatewayLink, version: int = 4) -> str:

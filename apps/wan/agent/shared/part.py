@@ -14,8 +14,8 @@ from apps.wan.engine.reservations import Grant
 from apps.wan.formats.gateway_spec import AskedPair, GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.trace_records import Trace
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.trace_records import Trace
 
 
 @dataclass(frozen=True, slots=True)

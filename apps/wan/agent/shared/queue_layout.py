@@ -13,7 +13,7 @@ from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.reservations import MAX_PER_PAIR
 from apps.wan.engine.traffic_classes import OTHER
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec, QueuedClass
-from nfvportal.linux.queues import HANDLE, IFB_PREFIX, MAJOR
+from nfvportal.datapath.linux.queues import HANDLE, IFB_PREFIX, MAJOR
 
 # A link has the class CLASSES_PER_LINK x n, its traffic classes the numbers that follow, retransmissions the last one.
 CLASSES_PER_LINK: Final = 16

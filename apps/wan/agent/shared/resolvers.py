@@ -9,8 +9,8 @@ from apps.wan.engine.internet_policy import PRIVATE
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
 from nfvportal.agent.portal_names import system_name_servers
-from nfvportal.linux.dhcp_leases import leased_name_servers
-from nfvportal.linux.uplinks import Uplink, interface_addresses
+from nfvportal.datapath.linux.dhcp_leases import leased_name_servers
+from nfvportal.datapath.linux.uplinks import Uplink, interface_addresses
 
 KEPT_S: Final = 30.0
 

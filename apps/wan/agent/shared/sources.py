@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from apps.wan.engine.addresses import is_within, of_version, version_of
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.uplinks import interface_addresses
+from nfvportal.datapath.linux.uplinks import interface_addresses
 
 
 def lan_source(pair: PairSpec, target: str, lan_prefixes: Sequence[str]) -> str:

@@ -9,9 +9,9 @@ from typing import Final
 
 from apps.wan.engine.site_prefixes import containing, is_default_route
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.netlink import PROTOCOL_KERNEL, Netlink
-from nfvportal.linux.policy_routes import main_routes
-from nfvportal.linux.uplinks import interface_addresses
+from nfvportal.datapath.linux.netlink import PROTOCOL_KERNEL, Netlink
+from nfvportal.datapath.linux.policy_routes import main_routes
+from nfvportal.datapath.linux.uplinks import interface_addresses
 
 # Bridges of containers and virtual machines, whose own rules accept their traffic.
 NOT_LAN: Final = re.compile("docker|br-[0-9a-f]{12}|virbr|podman|cni|lx[cd]br")

@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.formats.gateway_spec import SYNC_PORT, StandbySpec
-from nfvportal.linux.commands import has_program, run_program
-from nfvportal.linux.daemons import Daemon
-from nfvportal.linux.nftables import NftTable, chain
-from nfvportal.linux.numbers import SYNC_INPUT
-from nfvportal.linux.sysctls import ensure_sysctl
+from nfvportal.datapath.linux.commands import has_program, run_program
+from nfvportal.datapath.linux.daemons import Daemon
+from nfvportal.datapath.linux.nftables import NftTable, chain
+from nfvportal.datapath.linux.numbers import SYNC_INPUT
+from nfvportal.datapath.linux.sysctls import ensure_sysctl
 
 TABLE: Final = "nfvportal_wan_sync"
 # Half the kernel's timeout for a UDP flow.

@@ -12,7 +12,7 @@ from apps.wan.agent.shared.echo import EchoSocket
 from apps.wan.agent.shared.marks import provider_mark
 from apps.wan.engine.addresses import of_version
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.netlink import Netlink
+from nfvportal.datapath.linux.netlink import Netlink
 
 NO_CARRIER, NO_RESPONSE, UNCHECKED, WORKING = "no_carrier", "no_response", "unchecked", "working"
 UPLINK_SCORES: Final = {NO_CARRIER: 0, NO_RESPONSE: 25, UNCHECKED: 45, WORKING: 50}

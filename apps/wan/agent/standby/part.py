@@ -16,7 +16,7 @@ from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.agent.standby import election_of
-from nfvportal.linux.trace_records import Trace
+from nfvportal.datapath.linux.trace_records import Trace
 
 logger = logging.getLogger(__name__)
 CHECK_EVERY_S: Final = 1.0

@@ -21,12 +21,12 @@ from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.formats.gateway_spec import StandbySpec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.files import replace_text
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_program
-from nfvportal.linux.daemons import Daemon
-from nfvportal.linux.neighbours import announce_address
-from nfvportal.linux.sysctls import ensure_sysctl
-from nfvportal.linux.uplinks import held_addresses
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import run_program
+from nfvportal.datapath.linux.daemons import Daemon
+from nfvportal.datapath.linux.neighbours import announce_address
+from nfvportal.datapath.linux.sysctls import ensure_sysctl
+from nfvportal.datapath.linux.uplinks import held_addresses
 
 COMMAND: Final = "keepalived --vrrp --use-file={}.conf --pid={}.pid --vrrp_pid={}-vrrp.pid"
 # With all scores it stays below 100, the lowest of older agents, which therefore never lose to a newer one.

@@ -17,7 +17,7 @@ from apps.wan.agent.standby.health import AGENT_SCORE
 from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.standby import start_marker
-from nfvportal.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
+from nfvportal.datapath.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
 
 CHECK_INTERVAL_S: Final = 2
 # An agent that is starting gets 60 more checks in all, however often it starts.

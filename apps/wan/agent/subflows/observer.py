@@ -17,12 +17,12 @@ from apps.wan.engine.subflow_packets import Flow, parse_packet
 from apps.wan.engine.subflow_table import MAX_SUBFLOWS
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import end_task
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux import netfilter
-from nfvportal.linux.nft_state import element_count
-from nfvportal.linux.nftables import NftTable
-from nfvportal.linux.numbers import SUBFLOW_LOG_GROUP
-from nfvportal.linux.repairs import record_repair
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux import netfilter
+from nfvportal.datapath.linux.nft_state import element_count
+from nfvportal.datapath.linux.nftables import NftTable
+from nfvportal.datapath.linux.numbers import SUBFLOW_LOG_GROUP
+from nfvportal.datapath.linux.repairs import record_repair
 
 logger = logging.getLogger(__name__)
 TICK_S: Final = 0.25

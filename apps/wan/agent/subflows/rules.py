@@ -13,8 +13,8 @@ from apps.wan.engine.addresses import of_version
 from apps.wan.engine.subflow_packets import MP_CAPABLE, MP_JOIN, Flow
 from apps.wan.engine.subflow_table import MAX_SUBFLOWS
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.nftables import FAMILIES
-from nfvportal.linux.numbers import SITE_TABLES, SUBFLOW_LOG, SUBFLOW_LOG_GROUP, SUBFLOW_STEERING
+from nfvportal.datapath.linux.nftables import FAMILIES
+from nfvportal.datapath.linux.numbers import SITE_TABLES, SUBFLOW_LOG, SUBFLOW_LOG_GROUP, SUBFLOW_STEERING
 
 TABLE: Final = "nfvportal_wan_subflows"
 DETOURS: Final = "detours"

@@ -13,7 +13,7 @@ from ipaddress import ip_address
 from typing import Final, NamedTuple
 
 from apps.wan.formats.tools import MAX_CAPTURE_BYTES, Capture
-from nfvportal.linux.confinement import credentials
+from nfvportal.datapath.linux.confinement import credentials
 
 ETH_P_ALL, IPV4, IPV6, ARP = 0x0003, 0x0800, 0x86DD, 0x0806
 SOL_PACKET, PACKET_STATISTICS = 263, 6

@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 
 from apps.wan.engine.addresses import version_of
 from apps.wan.formats.tools import LOOKUP_WITHIN_S
-from nfvportal.linux.dns import DNS_PORT, RESPONSE_CODES, address_query, answered_addresses
-from nfvportal.linux.netlink import family_of
+from nfvportal.datapath.linux.dns import DNS_PORT, RESPONSE_CODES, address_query, answered_addresses
+from nfvportal.datapath.linux.netlink import family_of
 
 MAX_HOPS, PROBES_PER_HOP, MAX_SILENT_HOPS, FIRST_PORT = 30, 3, 5, 33_434
 TIMEOUT_S, DNS_TIMEOUT_S = 1.0, 2.0

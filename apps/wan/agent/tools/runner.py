@@ -26,12 +26,12 @@ from apps.wan.formats.tools import CAPTURE_PART_BYTES, SPEED_TEST_S, Capture, Lo
 from nfvportal.agent.capture_permission import allows_captures
 from nfvportal.agent.portal_names import system_name_servers
 from nfvportal.agent.recent_log import recent_lines
-from nfvportal.inputs.records import read_record
-from nfvportal.lib.checks import whole_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import at_normal_priority
-from nfvportal.linux.uplinks import INTERNET, Uplink, find_uplink
-from nfvportal.plane.sources import child_environment
+from nfvportal.common.checks import whole_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import read_record
+from nfvportal.datapath.linux.commands import at_normal_priority
+from nfvportal.datapath.linux.uplinks import INTERNET, Uplink, find_uplink
+from nfvportal.datapath.plane.sources import child_environment
 
 # A headquarters serves this many speed tests at a time.
 MAX_SERVED, MAX_NAME_SERVERS = 2, 4

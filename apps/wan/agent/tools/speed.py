@@ -18,8 +18,8 @@ from typing import Any, Final
 
 from apps.wan.engine.yielding_rate import FIRST_BPS, YieldingRate
 from apps.wan.formats.tools import SPEED_TEST_S
-from nfvportal.linux.confinement import credentials
-from nfvportal.linux.netlink import Netlink
+from nfvportal.datapath.linux.confinement import credentials
+from nfvportal.datapath.linux.netlink import Netlink
 
 CONNECT_WITHIN_S, RAMP_S, LEAST_STEP_S, BURST_S = 10.0, 2.0, 0.05, 0.002
 # No test starts while users have this share of the bandwidth: it would take their queue for the link's own delay.

@@ -20,7 +20,7 @@ from nfvportal.agent.files import replace_text
 from nfvportal.agent.portal_names import RESOLVE_WITHIN_S, PortalNames
 from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.agent.role import end_task
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 RESOLVE_EVERY_S: Final = 10.0

@@ -12,8 +12,8 @@ from apps.wan.agent.shared.nft import prefix_set
 from apps.wan.agent.shared.uplinks import site_prefixes
 from apps.wan.engine.addresses import of_version
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.nftables import FAMILIES, chain, quoted
-from nfvportal.linux.numbers import SITE_GUARD
+from nfvportal.datapath.linux.nftables import FAMILIES, chain, quoted
+from nfvportal.datapath.linux.numbers import SITE_GUARD
 
 TABLE: Final = "nfvportal_wan_guard"
 _DROP: Final = 'drop comment "traffic between sites must not leave an uplink unencrypted"'

@@ -22,14 +22,14 @@ from apps.wan.agent.tunnels.wireguard import Peer, Settings
 from apps.wan.engine.addresses import version_of
 from apps.wan.engine.tunnel_retries import TunnelRetries
 from apps.wan.formats.pair_spec import TUNNEL_NAME, GatewayLink, Tunnel
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_program
-from nfvportal.linux.netlink import Link, Netlink
-from nfvportal.linux.nftables import FAMILIES, NftTable
-from nfvportal.linux.numbers import MSS_CLAMP
-from nfvportal.linux.policy_routes import LEAST_MTU_6
-from nfvportal.linux.repairs import record_check
-from nfvportal.linux.sysctls import loosen_filters
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import run_program
+from nfvportal.datapath.linux.netlink import Link, Netlink
+from nfvportal.datapath.linux.nftables import FAMILIES, NftTable
+from nfvportal.datapath.linux.numbers import MSS_CLAMP
+from nfvportal.datapath.linux.policy_routes import LEAST_MTU_6
+from nfvportal.datapath.linux.repairs import record_check
+from nfvportal.datapath.linux.sysctls import loosen_filters
 
 logger = logging.getLogger(__name__)
 # What WireGuard adds to a packet, over IPv6; VXLAN adds less.

@@ -14,7 +14,7 @@ from apps.wan.engine.pair_verdict import RECEIVING
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import RoleContext
-from nfvportal.linux.nftables import NftTable
+from nfvportal.datapath.linux.nftables import NftTable
 
 
 class TunnelsPart(Part):

@@ -14,10 +14,15 @@ from typing import Final
 from apps.wan.agent.shared.marks import LEAST_PORT
 from apps.wan.engine.addresses import EVERYWHERE, version_of
 from apps.wan.formats.pair_spec import Tunnel
-from nfvportal.linux.netlink import ROUTE_THROW, ROUTE_UNREACHABLE, Link, Netlink, Route, Rule
-from nfvportal.linux.numbers import STEERING_PROTOCOL, TUNNEL_FALLBACK_RULE, TUNNEL_MARKS, TUNNEL_RULE
-from nfvportal.linux.policy_routes import PolicyRoutes, main_routes
-from nfvportal.linux.uplinks import INTERNET, KnownUplinks, Uplink, interface_addresses
+from nfvportal.datapath.linux.netlink import ROUTE_THROW, ROUTE_UNREACHABLE, Link, Netlink, Route, Rule
+from nfvportal.datapath.linux.numbers import (
+    STEERING_PROTOCOL,
+    TUNNEL_FALLBACK_RULE,
+    TUNNEL_MARKS,
+    TUNNEL_RULE,
+)
+from nfvportal.datapath.linux.policy_routes import PolicyRoutes, main_routes
+from nfvportal.datapath.linux.uplinks import INTERNET, KnownUplinks, Uplink, interface_addresses
 
 UNREACHABLE_METRIC: Final = 4_278_198_272
 

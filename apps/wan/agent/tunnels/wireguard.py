@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal.agent.files import replace_text
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import CommandTimeoutError, run_program
-from nfvportal.linux.daemons import start_outside
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import CommandTimeoutError, run_program
+from nfvportal.datapath.linux.daemons import start_outside
 
 logger = logging.getLogger(__name__)
 # Threads of wireguard-go that may run at once, also on fewer CPUs. One that waits for its socket keeps its turn

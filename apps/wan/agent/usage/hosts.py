@@ -8,7 +8,7 @@ from apps.wan.agent.shared.rows import Row
 from apps.wan.agent.shared.uplinks import NOT_LAN
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.lan_spec import MAX_HOSTS
-from nfvportal.linux.neighbours import NeighbourTables
+from nfvportal.datapath.linux.neighbours import NeighbourTables
 
 
 def seen_hosts(state: GatewayState, active: Collection[str]) -> list[Row]:

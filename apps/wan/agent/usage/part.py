@@ -14,9 +14,9 @@ from apps.wan.agent.shared.rows import batches_of
 from apps.wan.agent.usage.hosts import seen_hosts
 from apps.wan.formats.lan_spec import MAX_TALKERS
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.linux.nft_state import counted_bytes
-from nfvportal.linux.nftables import FAMILIES, NftTable, chain
-from nfvportal.linux.numbers import PROXY_MARK, USAGE_FORWARD, USAGE_INPUT, USAGE_OUTPUT
+from nfvportal.datapath.linux.nft_state import counted_bytes
+from nfvportal.datapath.linux.nftables import FAMILIES, NftTable, chain
+from nfvportal.datapath.linux.numbers import PROXY_MARK, USAGE_FORWARD, USAGE_INPUT, USAGE_OUTPUT
 
 logger = logging.getLogger(__name__)
 TABLE: Final = "nfvportal_wan_usage"

@@ -11,7 +11,7 @@ from apps.wan.agent.shared.counters import growth
 from apps.wan.agent.shared.rows import Row
 from apps.wan.agent.zones.rules import LOG_SET, TABLE
 from apps.wan.engine.zones import PRESET_DENIALS, ZoneRule, rule_key
-from nfvportal.linux.nft_state import counted_packets, named_counters
+from nfvportal.datapath.linux.nft_state import counted_packets, named_counters
 
 _WITH_PORTS: Final[Mapping[int, str]] = {socket.IPPROTO_TCP: "tcp", socket.IPPROTO_UDP: "udp"}
 _TAIL: Final = struct.Struct("!B3xH2x")  # of a key, after both addresses: protocol and port

@@ -11,7 +11,7 @@ from apps.wan.agent.zones.rules import TABLE, Site, zone_tables
 from apps.wan.formats.lan_spec import EndedConnections, LanSpec
 from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import RoleContext
-from nfvportal.linux.nftables import NftTable
+from nfvportal.datapath.linux.nftables import NftTable
 
 
 class ZonesPart(Part):

@@ -15,10 +15,10 @@ from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.lan_values import network_of
 from apps.wan.engine.site_prefixes import containing, is_default_route
 from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_ENDED, Ended, EndedConnections, Forward, LanSpec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.conntrack import DESTINATION_NAT, TCP_ESTABLISHED, connections
-from nfvportal.linux.neighbours import neighbour_macs
-from nfvportal.linux.route_lookup import RouteLookup
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.conntrack import DESTINATION_NAT, TCP_ESTABLISHED, connections
+from nfvportal.datapath.linux.neighbours import neighbour_macs
+from nfvportal.datapath.linux.route_lookup import RouteLookup
 
 WITHIN_S: Final = 5.0
 _NAMES: Final = {1: "icmp", 6: "tcp", 17: "udp", 58: "icmp"}

@@ -27,8 +27,8 @@ from apps.wan.engine.zones import (
 from apps.wan.formats.gateway_spec import SYNC_PORT
 from apps.wan.formats.lan_spec import NO_LAN, PROTOCOLS, LanSpec, is_mac
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.nftables import FAMILIES, chain, listed, named_set
-from nfvportal.linux.numbers import (
+from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set
+from nfvportal.datapath.linux.numbers import (
     GUARD_ZONES_FORWARD,
     GUARD_ZONES_INPUT,
     GUARD_ZONES_OUTPUT,

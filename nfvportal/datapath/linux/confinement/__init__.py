@@ -16,15 +16,15 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.confinement import cgroup, credentials, landlock, seccomp
-from nfvportal.linux.confinement.private import keep_private, private_paths, without_private
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.confinement import cgroup, credentials, landlock, seccomp
+from nfvportal.datapath.linux.confinement.private import keep_private, private_paths, without_private
 
 TASKS_MAX: Final = 1024
 # The limits may add up to more than the machine has. The kernel then ends these processes before the agent.
 OOM_SCORE: Final = 500
 START_WITHIN_S: Final = 60.0
-_ROOT: Final = Path(__file__).absolute().parents[3]  # of a checkout, an installation or an agent's archive
+_ROOT: Final = Path(__file__).absolute().parents[4]  # of a checkout, an installation or an agent's archive
 _PARTS: Final = ("bin", "sbin", "lib", "lib64", "libexec", "share")
 _SYSTEM: Final = (
     *(f"{prefix}/{part}" for prefix in ("", "/usr", "/usr/local") for part in _PARTS),

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from nfvportal.linux.syscalls import die_with_parent, libc_call
+from nfvportal.datapath.linux.syscalls import die_with_parent, libc_call
 
 CAPABILITIES: Final = {
     "dac_read_search": 2,

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Container, Iterable, Iterator
 from typing import Final
 
-from nfvportal.linux.syscalls import CLONE_NEWUSER, libc_call
+from nfvportal.datapath.linux.syscalls import CLONE_NEWUSER, libc_call
 
 _FAMILY, _TYPE, _PROTOCOL = 16, 24, 32  # where the filter finds the first three arguments
 _NETLINK_NETFILTER: Final = 12

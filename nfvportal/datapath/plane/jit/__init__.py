@@ -9,7 +9,7 @@ A package with kernels has a module ``warming`` that imports them all: its *kern
 ==================================  ==========================================
 to                                  use
 ==================================  ==========================================
-compile a set ahead of time         ``python -m nfvportal.plane.jit MODULE``
+compile a set ahead of time         ``python -m nfvportal.datapath.plane.jit MODULE``
 start a background build            ``builds.is_ready(module)``
 block until a set is compiled       ``builds.wait_until_ready(module)``
 read the progress of a build        ``progress.progress_of(module)``

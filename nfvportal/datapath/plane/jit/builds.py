@@ -12,10 +12,10 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from nfvportal.plane.jit.cache import cache_path
-from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.plane.jit.progress import progress_of
-from nfvportal.plane.sources import source_digest
+from nfvportal.datapath.plane.jit.cache import cache_path
+from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.datapath.plane.jit.progress import progress_of
+from nfvportal.datapath.plane.sources import source_digest
 
 # Below the portal, yet with a quarter of a contended core: users wait for the result.
 BACKGROUND_NICENESS: Final = 5
@@ -70,7 +70,7 @@ def lower_priority(pid: int, niceness: int) -> None:
 
 def _start(module: str, niceness: int) -> "subprocess.Popen[bytes]":
     process = subprocess.Popen(
-        [sys.executable, "-P", "-m", "nfvportal.plane.jit", module],
+        [sys.executable, "-P", "-m", "nfvportal.datapath.plane.jit", module],
         env={
             **os.environ,
             "PYTHONPATH": os.pathsep.join(str(Path(entry).absolute()) for entry in sys.path),

@@ -16,9 +16,9 @@ from uuid import uuid4
 
 import llvmlite
 
-from nfvportal.plane.jit.directory import cache_directory
-from nfvportal.plane.jit.host_cpu import host_cpu
-from nfvportal.plane.sources import source_digest
+from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.datapath.plane.jit.host_cpu import host_cpu
+from nfvportal.datapath.plane.sources import source_digest
 
 # During an update or a rollback two versions use the cache.
 VERSIONS_MAX: Final = 4

@@ -19,9 +19,9 @@ from numba.core.runtime.nrt import rtsys
 from numba.core.serialize import dumps
 from numba.extending import intrinsic, typeof_impl
 
-from nfvportal.plane.jit.cache import cache_path, store
-from nfvportal.plane.jit.progress import report_compiled
-from nfvportal.plane.records import RecordType
+from nfvportal.datapath.plane.jit.cache import cache_path, store
+from nfvportal.datapath.plane.jit.progress import report_compiled
+from nfvportal.datapath.plane.records import RecordType
 
 # Kernels neither hold the GIL nor count references, so they cannot allocate.
 _OPTIONS: Final[dict[str, Any]] = {

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
-from nfvportal.conf.layout import IMPORT_ROOT, IS_CHECKOUT
+from nfvportal.common.layout import IMPORT_ROOT, IS_CHECKOUT
 
 logger = logging.getLogger(__name__)
 

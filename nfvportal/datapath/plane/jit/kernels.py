@@ -16,10 +16,10 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, ParamSpec, TypeVar, cast, get_args, get_origin
 
-from nfvportal.plane.jit import builds, progress
-from nfvportal.plane.jit.cache import cache_path, store
-from nfvportal.plane.jit.machine_code import load_function
-from nfvportal.plane.sources import source_digest
+from nfvportal.datapath.plane.jit import builds, progress
+from nfvportal.datapath.plane.jit.cache import cache_path, store
+from nfvportal.datapath.plane.jit.machine_code import load_function
+from nfvportal.datapath.plane.sources import source_digest
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -67,7 +67,7 @@ class Kernel:
     @cached_property
     def dispatcher(self) -> Any:
         """numba's form of the function. Imports numba."""
-        from nfvportal.plane.jit import compiler
+        from nfvportal.datapath.plane.jit import compiler
 
         if self.is_standalone:
             return compiler.standalone_dispatcher(self.py_func)
@@ -80,7 +80,7 @@ class Kernel:
 
     def compile(self) -> None:
         """Compile a standalone kernel in this process and cache it."""
-        from nfvportal.plane.jit import compiler
+        from nfvportal.datapath.plane.jit import compiler
 
         store(self.path, compiler.compile_standalone(self.dispatcher, self._parameters))
         progress.report_compiled(self.name)

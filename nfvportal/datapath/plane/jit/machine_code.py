@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from nfvportal.plane.jit.linker import UnsupportedObjectError, link
+from nfvportal.datapath.plane.jit.linker import UnsupportedObjectError, link
 
 logger = logging.getLogger(__name__)
 _engines: list[Any] = []  # own the machine code

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from nfvportal.plane.jit.directory import cache_directory
+from nfvportal.datapath.plane.jit.directory import cache_directory
 
 
 class Progress(NamedTuple):

@@ -9,12 +9,12 @@ from rest_framework import serializers, status
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from nfvportal.accounts import services
-from nfvportal.accounts.models import ApiToken
-from nfvportal.accounts.selectors import TOKEN_STATES, token_data, token_list
-from nfvportal.rest.permissions import OwnTokens
-from nfvportal.rest.strict import StrictSerializer
-from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
+from nfvportal.portal.accounts import services
+from nfvportal.portal.accounts.models import ApiToken
+from nfvportal.portal.accounts.selectors import TOKEN_STATES, token_data, token_list
+from nfvportal.portal.web.rest.permissions import OwnTokens
+from nfvportal.portal.web.rest.strict import StrictSerializer
+from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
 
 
 class TokenSerializer(serializers.Serializer[ApiToken]):

@@ -5,11 +5,11 @@ from typing import Any
 from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
-from nfvportal.alarms.kinds import KINDS, SEVERITIES
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import alarm_data
-from nfvportal.rest.renamed import renamed_fields
-from nfvportal.rest.strict import BIGGEST_KEY, StrictSerializer
+from nfvportal.portal.alarms.kinds import KINDS, SEVERITIES
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import alarm_data
+from nfvportal.portal.web.rest.renamed import renamed_fields
+from nfvportal.portal.web.rest.strict import BIGGEST_KEY, StrictSerializer
 
 BULK_MAX = 1000
 

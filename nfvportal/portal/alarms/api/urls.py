@@ -2,7 +2,7 @@
 
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.alarms.api.views import AlarmViewSet
+from nfvportal.portal.alarms.api.views import AlarmViewSet
 
 router = SimpleRouter(use_regex_path=False)
 router.register("", AlarmViewSet, basename="alarm")

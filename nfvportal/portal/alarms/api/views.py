@@ -10,19 +10,19 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from nfvportal.alarms import services
-from nfvportal.alarms.api.serializers import (
+from nfvportal.portal.alarms import services
+from nfvportal.portal.alarms.api.serializers import (
     AcknowledgementSerializer,
     AlarmIdsSerializer,
     AlarmSerializer,
     BulkAcknowledgementSerializer,
     HandOverSerializer,
 )
-from nfvportal.alarms.kinds import KINDS, SEVERITIES
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import alarm_data, alarm_list
-from nfvportal.rest.strict import StrictSerializer, choice_filter, text_filter
-from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
+from nfvportal.portal.alarms.kinds import KINDS, SEVERITIES
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import alarm_data, alarm_list
+from nfvportal.portal.web.rest.strict import StrictSerializer, choice_filter, text_filter
+from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
 
 STATES = ("open", "closed")
 

@@ -2,7 +2,7 @@
 
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.audit.api.views import AuditViewSet
+from nfvportal.portal.audit.api.views import AuditViewSet
 
 router = SimpleRouter(use_regex_path=False)
 router.register("", AuditViewSet, basename="audit-entry")

@@ -7,11 +7,11 @@ from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import OpenApiParameter, extend_schema, extend_schema_view
 from rest_framework import serializers
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.audit.selectors import audit_data, audit_list
-from nfvportal.rest.permissions import AdminOnly
-from nfvportal.rest.strict import text_filter
-from nfvportal.rest.views import ReadViewSet
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.audit.selectors import audit_data, audit_list
+from nfvportal.portal.web.rest.permissions import AdminOnly
+from nfvportal.portal.web.rest.strict import text_filter
+from nfvportal.portal.web.rest.views import ReadViewSet
 
 
 class AuditEntrySerializer(serializers.Serializer[AuditEntry]):

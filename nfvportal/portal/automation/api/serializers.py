@@ -4,16 +4,16 @@ from typing import Any, Final
 
 from rest_framework import serializers
 
-from nfvportal.automation.conditions import OPERATORS
-from nfvportal.automation.dry_run import DEFAULT_HOURS, MAX_EVENTS, MAX_HOURS, MAX_LISTED
-from nfvportal.automation.models import Match, Outcome, Rule
-from nfvportal.automation.secrets import shown_arguments
-from nfvportal.automation.services import EDITABLE
-from nfvportal.interfaces.api.serializers import ActionRunSerializer
 from nfvportal.plugins.schema import Field
 from nfvportal.plugins.typed_input import typed_fields
-from nfvportal.rest.fields import as_validation_error
-from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
+from nfvportal.portal.automation.conditions import OPERATORS
+from nfvportal.portal.automation.dry_run import DEFAULT_HOURS, MAX_EVENTS, MAX_HOURS, MAX_LISTED
+from nfvportal.portal.automation.models import Match, Outcome, Rule
+from nfvportal.portal.automation.secrets import shown_arguments
+from nfvportal.portal.automation.services import EDITABLE
+from nfvportal.portal.interfaces.api.serializers import ActionRunSerializer
+from nfvportal.portal.web.rest.fields import as_validation_error
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
 
 _DURATIONS: Final = dict.fromkeys(("within_s", "cooldown_s", "undo_after_s"), Field("integer"))
 _OPERATOR: Final = {"operator": Field("string", choices=list(OPERATORS))}

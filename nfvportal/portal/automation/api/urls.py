@@ -2,7 +2,7 @@
 
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.automation.api.views import MatchViewSet, RuleViewSet
+from nfvportal.portal.automation.api.views import MatchViewSet, RuleViewSet
 
 router = SimpleRouter(use_regex_path=False)
 router.register("rules", RuleViewSet, basename="automation-rule")

@@ -11,17 +11,17 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from nfvportal.automation.api.serializers import (
+from nfvportal.portal.automation.api.serializers import (
     AutomationMatchSerializer,
     AutomationRuleSerializer,
     DryRunResultSerializer,
     DryRunSerializer,
 )
-from nfvportal.automation.dry_run import DEFAULT_HOURS, MAX_HOURS, dry_run
-from nfvportal.automation.models import Match, Outcome, Rule
-from nfvportal.automation.services import rule_delete, rule_save
-from nfvportal.rest.strict import check_filters, choice_filter, text_filter, whole_filter
-from nfvportal.rest.views import EditViewSet, ReadViewSet, tagged
+from nfvportal.portal.automation.dry_run import DEFAULT_HOURS, MAX_HOURS, dry_run
+from nfvportal.portal.automation.models import Match, Outcome, Rule
+from nfvportal.portal.automation.services import rule_delete, rule_save
+from nfvportal.portal.web.rest.strict import check_filters, choice_filter, text_filter, whole_filter
+from nfvportal.portal.web.rest.views import EditViewSet, ReadViewSet, tagged
 
 
 @extend_schema_view(list=extend_schema(parameters=[OpenApiParameter("name")]))

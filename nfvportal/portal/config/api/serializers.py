@@ -4,7 +4,7 @@ from typing import Any
 
 from rest_framework import serializers
 
-from nfvportal.jobs.models import JobState
+from nfvportal.portal.jobs.models import JobState
 
 
 class ConfigChangeSerializer(serializers.Serializer[Any]):

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.config.api import views
+from nfvportal.portal.config.api import views
 
 urlpatterns = [
     path("export/", views.ExportView.as_view()),

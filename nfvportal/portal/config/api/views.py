@@ -12,19 +12,19 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
-from nfvportal.config.api.serializers import ConfigRunSerializer
-from nfvportal.config.models import ConfigRun, RunAction
-from nfvportal.config.render import FORMATS, document_text
-from nfvportal.config.runs import run_data, run_list, run_start
-from nfvportal.config.schema import config_schema
-from nfvportal.config.services import config_export
-from nfvportal.inputs.documents import DOCUMENT_MAX_BYTES
-from nfvportal.inputs.text import decode
-from nfvportal.inputs.values import parse_flag, split_list
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.permissions import AdminOnly
-from nfvportal.rest.problems import CONTENT_TYPE, problem
-from nfvportal.rest.strict import check_filters, choice_filter, text_filter
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import DOCUMENT_MAX_BYTES
+from nfvportal.common.inputs.text import decode
+from nfvportal.common.inputs.values import parse_flag, split_list
+from nfvportal.portal.config.api.serializers import ConfigRunSerializer
+from nfvportal.portal.config.models import ConfigRun, RunAction
+from nfvportal.portal.config.render import FORMATS, document_text
+from nfvportal.portal.config.runs import run_data, run_list, run_start
+from nfvportal.portal.config.schema import config_schema
+from nfvportal.portal.config.services import config_export
+from nfvportal.portal.web.rest.permissions import AdminOnly
+from nfvportal.portal.web.rest.problems import CONTENT_TYPE, problem
+from nfvportal.portal.web.rest.strict import check_filters, choice_filter, text_filter
 
 SOURCE: Final = "request"
 _DOCUMENT: Final = {"application/yaml": OpenApiTypes.STR, "application/json": OpenApiTypes.OBJECT}

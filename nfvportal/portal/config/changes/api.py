@@ -10,14 +10,20 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.changes.forms import UNSEEN
-from nfvportal.changes.revert import Revert
-from nfvportal.changes.selectors import STATES, change_list, pending_devices, record_list, state_of
-from nfvportal.config.masks import masks_replaced
-from nfvportal.config.models import ChangeRecord, ChangeSet
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.rest.strict import StrictSerializer, text_filter
-from nfvportal.rest.views import READ_BY_SITE, ReadViewSet, accepted
+from nfvportal.portal.config.changes.forms import UNSEEN
+from nfvportal.portal.config.changes.revert import Revert
+from nfvportal.portal.config.changes.selectors import (
+    STATES,
+    change_list,
+    pending_devices,
+    record_list,
+    state_of,
+)
+from nfvportal.portal.config.masks import masks_replaced
+from nfvportal.portal.config.models import ChangeRecord, ChangeSet
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.web.rest.strict import StrictSerializer, text_filter
+from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet, accepted
 
 
 class ChangeRecordSerializer(serializers.Serializer[ChangeRecord]):

@@ -10,25 +10,25 @@ from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.utils.text import capfirst, slugify
 
-from nfvportal.accounts.access import AnyUser, Role, role_required
-from nfvportal.changes.edits import Applied, edits_apply
-from nfvportal.changes.fields import default_of, field_value, form_fields
-from nfvportal.changes.forms import ChangeForm, problem_text
-from nfvportal.changes.pages import change_page, row_or_404, section_or_404
-from nfvportal.changes.rollout import rollout_start
-from nfvportal.config.engine import sections_for
-from nfvportal.config.entries import is_unchanged, key_of
-from nfvportal.config.masks import snapshot
-from nfvportal.config.models import ChangeRecord
-from nfvportal.config.outcome import Problem
-from nfvportal.config.section import Data, Edit
-from nfvportal.inventory.models import DeviceStatus, Site
-from nfvportal.inventory.selectors import site_tags
-from nfvportal.jobs.stages import pause_field, stage_size_field
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices.words import names_line
-from nfvportal.pages.form_layout import Step
-from nfvportal.pages.widgets import ChoicesField
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import AnyUser, Role, role_required
+from nfvportal.portal.config.changes.edits import Applied, edits_apply
+from nfvportal.portal.config.changes.fields import default_of, field_value, form_fields
+from nfvportal.portal.config.changes.forms import ChangeForm, problem_text
+from nfvportal.portal.config.changes.pages import change_page, row_or_404, section_or_404
+from nfvportal.portal.config.changes.rollout import rollout_start
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.entries import is_unchanged, key_of
+from nfvportal.portal.config.masks import snapshot
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.outcome import Problem
+from nfvportal.portal.config.section import Data, Edit
+from nfvportal.portal.inventory.models import DeviceStatus, Site
+from nfvportal.portal.inventory.selectors import site_tags
+from nfvportal.portal.jobs.stages import pause_field, stage_size_field
+from nfvportal.portal.notices.words import names_line
+from nfvportal.portal.web.pages.form_layout import Step
+from nfvportal.portal.web.pages.widgets import ChoicesField
 
 # The preview tries so many sites. The others are validated in their stage.
 MAX_TRIED: Final = 25

@@ -8,13 +8,13 @@ from django.contrib.auth.models import User
 from django.contrib.auth.password_validation import validate_password
 from django.http import HttpRequest, HttpResponse
 
-from nfvportal.audit.services import audit_record
-from nfvportal.changes.edits import Applied
-from nfvportal.changes.forms import SectionForm
-from nfvportal.config.user_section import NO_PASSWORD
-from nfvportal.notices.selectors import notice_state, notice_wait
-from nfvportal.notices.services import recipient_test
-from nfvportal.pages.widgets import SecretField
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.config.changes.edits import Applied
+from nfvportal.portal.config.changes.forms import SectionForm
+from nfvportal.portal.config.user_section import NO_PASSWORD
+from nfvportal.portal.notices.selectors import notice_state, notice_wait
+from nfvportal.portal.notices.services import recipient_test
+from nfvportal.portal.web.pages.widgets import SecretField
 
 
 class SiteForm(SectionForm):

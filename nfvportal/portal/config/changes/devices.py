@@ -9,22 +9,22 @@ from django.contrib import messages
 from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import get_object_or_404, redirect, render
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.accounts.drafts import page_form
-from nfvportal.changes.edits import Applied
-from nfvportal.changes.forms import ChangeForm
-from nfvportal.changes.pages import change_page
-from nfvportal.config.engine import sections_for
-from nfvportal.config.masks import snapshot
-from nfvportal.config.section import Data, Edit
-from nfvportal.inventory.enrolment import enrolment_open, join_line, portal_url
-from nfvportal.inventory.guided_form import Added, port_input
-from nfvportal.inventory.models import Device, Interface
-from nfvportal.inventory.selectors import links_of
-from nfvportal.inventory.services import device_revoke
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices.words import names_line
-from nfvportal.pages.form_layout import PageForm, Step
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.accounts.drafts import page_form
+from nfvportal.portal.config.changes.edits import Applied
+from nfvportal.portal.config.changes.forms import ChangeForm
+from nfvportal.portal.config.changes.pages import change_page
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.masks import snapshot
+from nfvportal.portal.config.section import Data, Edit
+from nfvportal.portal.inventory.enrolment import enrolment_open, join_line, portal_url
+from nfvportal.portal.inventory.guided_form import Added, port_input
+from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.selectors import links_of
+from nfvportal.portal.inventory.services import device_revoke
+from nfvportal.portal.notices.words import names_line
+from nfvportal.portal.web.pages.form_layout import PageForm, Step
 
 # A port, and what may follow it: a VLAN, and ``=value``.
 _PORT: Final = re.compile(r"([^=]*?)((?:\.[0-9]+)?(?:=.*)?)", re.DOTALL)

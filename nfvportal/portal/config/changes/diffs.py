@@ -7,11 +7,11 @@ from typing import Any, Final, NamedTuple
 
 from rest_framework.serializers import ChoiceField
 
-from nfvportal.changes.fields import label_of, unit_of
-from nfvportal.config.masks import masks_replaced
-from nfvportal.config.models import ChangeRecord
-from nfvportal.config.section import Section, section_named
-from nfvportal.inputs.values import format_rate
+from nfvportal.common.inputs.values import format_rate
+from nfvportal.portal.config.changes.fields import label_of, unit_of
+from nfvportal.portal.config.masks import masks_replaced
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.section import Section, section_named
 
 MAX_SHOWN: Final = 200
 _VERBS: Final = {"create": "Add", "update": "Change", "delete": "Delete", "revoke": "Revoke the token of"}

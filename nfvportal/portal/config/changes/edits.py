@@ -15,21 +15,21 @@ from django.core.exceptions import PermissionDenied
 from django.db import IntegrityError, OperationalError, connection, transaction
 from psycopg2.errorcodes import DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE
 
-from nfvportal.accounts.access import AnyUser
-from nfvportal.audit.journal import journal
-from nfvportal.conf.django_apps import disabled_app_conflict
-from nfvportal.config.entries import key_of
-from nfvportal.config.masks import masks_replaced, snapshot
-from nfvportal.config.models import ChangeRecord, ChangeSet
-from nfvportal.config.outcome import ConfigError, Problem, key_name
-from nfvportal.config.related import related_loaded
-from nfvportal.config.saving import REJECTIONS, causes_of
-from nfvportal.config.section import Data, Edit, FieldPath, Section, section_named
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory.bulk import bulk_changes
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import SitePanel
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.base.django_apps import disabled_app_conflict
+from nfvportal.portal.config.entries import key_of
+from nfvportal.portal.config.masks import masks_replaced, snapshot
+from nfvportal.portal.config.models import ChangeRecord, ChangeSet
+from nfvportal.portal.config.outcome import ConfigError, Problem, key_name
+from nfvportal.portal.config.related import related_loaded
+from nfvportal.portal.config.saving import REJECTIONS, causes_of
+from nfvportal.portal.config.section import Data, Edit, FieldPath, Section, section_named
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory.bulk import bulk_changes
 
 BUSY: Final = "An import or another user is changing the same objects or routes right now. Try again shortly."
 LOCK_WAIT_MS: Final = 3000

@@ -9,16 +9,16 @@ from django.utils.text import capfirst
 from rest_framework import serializers
 from rest_framework.fields import empty
 
-from nfvportal.accounts.access import within_sites
-from nfvportal.config.masks import is_mask
-from nfvportal.config.section import Data, Section
-from nfvportal.inputs.notations import list_items
-from nfvportal.inventory.guided_form import port_input
-from nfvportal.inventory.models import Device, Site
-from nfvportal.pages import widgets
-from nfvportal.pages.fields import RateField
-from nfvportal.pages.json_field import StrictJSONField
-from nfvportal.rest.typed import model_default
+from nfvportal.common.inputs.notations import list_items
+from nfvportal.portal.accounts.access import within_sites
+from nfvportal.portal.config.masks import is_mask
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.inventory.guided_form import port_input
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.fields import RateField
+from nfvportal.portal.web.pages.json_field import StrictJSONField
+from nfvportal.portal.web.rest.typed import model_default
 
 MAX_CHOICES: Final = 300
 # By the end of a field's name.

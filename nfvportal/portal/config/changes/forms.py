@@ -10,16 +10,16 @@ from django.shortcuts import redirect
 from django.utils.html import format_html
 from django.utils.text import capfirst
 
-from nfvportal.accounts.access import AnyUser
-from nfvportal.changes.edits import Applied, edits_apply, effect_names
-from nfvportal.changes.fields import field_value, form_fields, label_of
-from nfvportal.config.engine import sections_for
-from nfvportal.config.entries import key_of
-from nfvportal.config.masks import snapshot
-from nfvportal.config.outcome import Problem, key_name
-from nfvportal.config.section import Data, Edit, Section, section_named
-from nfvportal.pages.form_layout import PageForm, Step
-from nfvportal.pages.widgets import SecretField, TextField
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.config.changes.edits import Applied, edits_apply, effect_names
+from nfvportal.portal.config.changes.fields import field_value, form_fields, label_of
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.entries import key_of
+from nfvportal.portal.config.masks import snapshot
+from nfvportal.portal.config.outcome import Problem, key_name
+from nfvportal.portal.config.section import Data, Edit, Section, section_named
+from nfvportal.portal.web.pages.form_layout import PageForm, Step
+from nfvportal.portal.web.pages.widgets import SecretField, TextField
 
 # In place of a preview's digest: a script that posts to a page cannot confirm anything.
 UNSEEN = "unseen"

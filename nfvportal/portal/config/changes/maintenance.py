@@ -8,13 +8,13 @@ from django.shortcuts import get_object_or_404, redirect, render
 from django.utils import timezone
 from django.views.decorators.http import require_POST
 
-from nfvportal.accounts.access import Role, role_required, within_sites
-from nfvportal.accounts.drafts import SEEN
-from nfvportal.changes.pages import object_page
-from nfvportal.inventory.models import Site
-from nfvportal.notices.models import Silence
-from nfvportal.notices.services import entity_delete
-from nfvportal.pages.listing import Column, listing_of
+from nfvportal.portal.accounts.access import Role, role_required, within_sites
+from nfvportal.portal.accounts.drafts import SEEN
+from nfvportal.portal.config.changes.pages import object_page
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Silence
+from nfvportal.portal.notices.services import entity_delete
+from nfvportal.portal.web.pages.listing import Column, listing_of
 
 COLUMNS = (
     Column("Reason", "reason", "reason"),

@@ -10,14 +10,14 @@ from django.shortcuts import redirect, render
 from django.utils.http import url_has_allowed_host_and_scheme
 from django.utils.text import slugify
 
-from nfvportal.accounts.drafts import SEEN, page_form
-from nfvportal.changes.diffs import MAX_SHOWN, Differ
-from nfvportal.changes.edits import row_by_key
-from nfvportal.changes.forms import UNSEEN, ChangeForm, DeleteForm, SectionForm
-from nfvportal.config.outcome import ConfigError
-from nfvportal.config.section import Data, Section, section_named
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.drafts import SEEN, page_form
+from nfvportal.portal.config.changes.diffs import MAX_SHOWN, Differ
+from nfvportal.portal.config.changes.edits import row_by_key
+from nfvportal.portal.config.changes.forms import UNSEEN, ChangeForm, DeleteForm, SectionForm
+from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.section import Data, Section, section_named
 
 
 def change_page(

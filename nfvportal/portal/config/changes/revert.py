@@ -9,23 +9,23 @@ from django.forms import Textarea
 from django.http import HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect
 
-from nfvportal.accounts.access import AnyUser
-from nfvportal.changes.diffs import MAX_SHOWN, Differ
-from nfvportal.changes.edits import Applied, edits_apply, keeps_secret, row_by_key
-from nfvportal.changes.fields import label_of
-from nfvportal.changes.forms import UNSEEN, ChangeForm
-from nfvportal.changes.selectors import record_list
-from nfvportal.config.masks import masks_replaced, snapshot
-from nfvportal.config.models import ChangeRecord, ChangeSet
-from nfvportal.config.outcome import ConfigError, Problem
-from nfvportal.config.section import Data, Edit, FieldPath, section_named
-from nfvportal.inputs.document_syntax import field_name
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices.words import names_line
-from nfvportal.pages.widgets import SecretField
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.document_syntax import field_name
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.config.changes.diffs import MAX_SHOWN, Differ
+from nfvportal.portal.config.changes.edits import Applied, edits_apply, keeps_secret, row_by_key
+from nfvportal.portal.config.changes.fields import label_of
+from nfvportal.portal.config.changes.forms import UNSEEN, ChangeForm
+from nfvportal.portal.config.changes.selectors import record_list
+from nfvportal.portal.config.masks import masks_replaced, snapshot
+from nfvportal.portal.config.models import ChangeRecord, ChangeSet
+from nfvportal.portal.config.outcome import ConfigError, Problem
+from nfvportal.portal.config.section import Data, Edit, FieldPath, section_named
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.notices.words import names_line
+from nfvportal.portal.web.pages.widgets import SecretField
 
 # A larger change set is reverted by a job.
 MAX_INLINE: Final = 100

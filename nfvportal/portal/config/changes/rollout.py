@@ -14,18 +14,18 @@ from django.db import transaction
 from django.db.models import Q
 from django.utils import timezone
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.changes.edits import edits_apply
-from nfvportal.changes.forms import problem_text
-from nfvportal.config.models import ChangeSet
-from nfvportal.config.outcome import ConfigError
-from nfvportal.config.section import Edit
-from nfvportal.inventory.answers import AnswerWord, answers_of
-from nfvportal.inventory.models import Device, DeviceMark, DeviceStatus, Site
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
-from nfvportal.jobs.stages import stage_of, stages_of, watch
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.config.changes.edits import edits_apply
+from nfvportal.portal.config.changes.forms import problem_text
+from nfvportal.portal.config.models import ChangeSet
+from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.section import Edit
+from nfvportal.portal.inventory.answers import AnswerWord, answers_of
+from nfvportal.portal.inventory.models import Device, DeviceMark, DeviceStatus, Site
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.jobs.stages import stage_of, stages_of, watch
 
 SETTLE_S: Final = 120
 

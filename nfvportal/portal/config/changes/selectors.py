@@ -8,12 +8,12 @@ from typing import Final, NamedTuple
 from django.db.models import BigIntegerField, Count, Exists, OuterRef, Q, QuerySet, Window
 from django.db.models.functions import Cast, RowNumber
 
-from nfvportal.accounts.access import AnyUser, sites_of, within_sites
-from nfvportal.changes.diffs import Diff, Differ
-from nfvportal.config.models import ChangeRecord, ChangeSet
-from nfvportal.inventory.answers import answers_of
-from nfvportal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus, Site
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import AnyUser, sites_of, within_sites
+from nfvportal.portal.config.changes.diffs import Diff, Differ
+from nfvportal.portal.config.models import ChangeRecord, ChangeSet
+from nfvportal.portal.inventory.answers import answers_of
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus, Site
 
 # Worst first, with their badges.
 STATES: Final = {

@@ -2,8 +2,8 @@
 
 from celery import shared_task
 
-from nfvportal.changes.selectors import pending_devices
-from nfvportal.config.models import ChangeSet
+from nfvportal.portal.config.changes.selectors import pending_devices
+from nfvportal.portal.config.models import ChangeSet
 
 AT_ONCE = 200
 

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.changes import bulk, devices, maintenance, views
+from nfvportal.portal.config.changes import bulk, devices, maintenance, views
 
 urlpatterns = [
     path("config/changes/", views.changes, name="changes"),

@@ -8,23 +8,29 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 from django.utils.text import Truncator, capfirst
 
-from nfvportal.accounts.access import Role, has_role, role_required, within_sites
-from nfvportal.changes.diffs import Differ, value_text
-from nfvportal.changes.fields import label_of
-from nfvportal.changes.pages import change_page, object_page, section_or_404
-from nfvportal.changes.revert import Revert, RevertForm, may_revert
-from nfvportal.changes.selectors import ChangeLine, change_lines, change_list, pending_devices, record_list
-from nfvportal.config.engine import sections_for
-from nfvportal.config.entries import key_of
-from nfvportal.config.masks import masks_replaced, snapshot
-from nfvportal.config.models import ChangeSet
-from nfvportal.config.outcome import key_name
-from nfvportal.config.section import Section, object_url
-from nfvportal.inventory.models import Site
-from nfvportal.pages.listing import Column, listing_of
-from nfvportal.pages.widgets import MomentField, SuggestingInput
 from nfvportal.plugins import Cell
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import Role, has_role, role_required, within_sites
+from nfvportal.portal.config.changes.diffs import Differ, value_text
+from nfvportal.portal.config.changes.fields import label_of
+from nfvportal.portal.config.changes.pages import change_page, object_page, section_or_404
+from nfvportal.portal.config.changes.revert import Revert, RevertForm, may_revert
+from nfvportal.portal.config.changes.selectors import (
+    ChangeLine,
+    change_lines,
+    change_list,
+    pending_devices,
+    record_list,
+)
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.entries import key_of
+from nfvportal.portal.config.masks import masks_replaced, snapshot
+from nfvportal.portal.config.models import ChangeSet
+from nfvportal.portal.config.outcome import key_name
+from nfvportal.portal.config.section import Section, object_url
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.web.pages.listing import Column, listing_of
+from nfvportal.portal.web.pages.widgets import MomentField, SuggestingInput
 
 COLUMNS_SHOWN: Final = 4
 

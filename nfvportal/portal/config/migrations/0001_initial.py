@@ -2,7 +2,7 @@ import django.db.models.deletion
 import django.db.models.functions.datetime
 from django.db import migrations, models
 
-import nfvportal.accounts.fields
+import nfvportal.portal.accounts.fields
 
 
 class Migration(migrations.Migration):
@@ -17,7 +17,7 @@ class Migration(migrations.Migration):
                 ("id", models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name="ID")),
                 ("action", models.CharField(choices=[("diff", "Diff"), ("apply", "Apply")], max_length=8)),
                 ("source", models.CharField(max_length=200)),
-                ("files", nfvportal.accounts.fields.SealedJSONField(blank=True, null=True)),
+                ("files", nfvportal.portal.accounts.fields.SealedJSONField(blank=True, null=True)),
                 ("keeps_files", models.BooleanField(default=False)),
                 ("prune", models.BooleanField(default=False)),
                 ("force", models.BooleanField(default=False)),

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class NetBoxConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.netbox"
+    name = "nfvportal.portal.config.netbox"
     label = "netbox"

@@ -13,7 +13,7 @@ from contextlib import closing
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.tls import client_context
 
 PAGE_SIZE: Final = 1000  # NetBox lowers it to its MAX_PAGE_SIZE

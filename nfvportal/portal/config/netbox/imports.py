@@ -8,17 +8,17 @@ from typing import Any, Final
 from django.contrib.auth.models import User
 from django.db import transaction
 
-from nfvportal.config.bundle import bundle_of, printable
-from nfvportal.config.models import ConfigRun, RunAction
-from nfvportal.config.runs import job_administrator, job_result, run_execute, run_of
-from nfvportal.config.section import SystemActor
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.netbox.client import Client
-from nfvportal.netbox.mapping import Mapped, Scope, snapshot_map
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.reading import Progress, snapshot_read
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.bundle import bundle_of, printable
+from nfvportal.portal.config.models import ConfigRun, RunAction
+from nfvportal.portal.config.netbox.client import Client
+from nfvportal.portal.config.netbox.mapping import Mapped, Scope, snapshot_map
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.reading import Progress, snapshot_read
+from nfvportal.portal.config.runs import job_administrator, job_result, run_execute, run_of
+from nfvportal.portal.config.section import SystemActor
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
 
 SCHEDULE: Final = "NetBox schedule"  # the actor of scheduled imports
 READING_SHARE: Final = 0.5  # of a job's progress bar

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
-from nfvportal.netbox.records import Circuit, Device, Interface, Site, Snapshot, Termination
+from nfvportal.portal.config.netbox.records import Circuit, Device, Interface, Site, Snapshot, Termination
 
 MAX_NAME_CHARS: Final = 64
 MAX_INTERFACE_BYTES: Final = 15

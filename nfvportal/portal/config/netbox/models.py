@@ -7,10 +7,10 @@ from django.core.exceptions import ValidationError
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 
-from nfvportal.accounts.fields import SealedJSONField
-from nfvportal.inventory.models import DeviceKind
-from nfvportal.inventory.validators import validate_name
-from nfvportal.jobs.models import Job
+from nfvportal.portal.accounts.fields import SealedJSONField
+from nfvportal.portal.inventory.models import DeviceKind
+from nfvportal.portal.inventory.validators import validate_name
+from nfvportal.portal.jobs.models import Job
 
 MIN_INTERVAL_S: Final = 300
 MAX_INTERVAL_S: Final = 30 * 86_400

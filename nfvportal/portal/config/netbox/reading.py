@@ -4,9 +4,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from nfvportal.netbox import records
-from nfvportal.netbox.client import Client, NetBoxError
-from nfvportal.netbox.mapping import Scope
+from nfvportal.portal.config.netbox import records
+from nfvportal.portal.config.netbox.client import Client, NetBoxError
+from nfvportal.portal.config.netbox.mapping import Scope
 
 # Keeps the request line below Gunicorn's limit of 4,094 bytes.
 DEVICES_PER_REQUEST: Final = 100

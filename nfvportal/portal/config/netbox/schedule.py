@@ -6,13 +6,13 @@ from typing import Final
 from django.db import transaction
 from django.utils import timezone
 
-from nfvportal.alarms.services import alarm_clear, alarm_report
-from nfvportal.config.models import RunAction
-from nfvportal.jobs.each import for_each
-from nfvportal.jobs.models import JobState
-from nfvportal.netbox.imports import import_start
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.services import alarm_key
+from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.config.models import RunAction
+from nfvportal.portal.config.netbox.imports import import_start
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.services import alarm_key
+from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.jobs.models import JobState
 
 FAILED: Final = "netbox.import_failed"
 

@@ -5,13 +5,13 @@ from collections.abc import Mapping
 from django import forms
 from django.db.models import QuerySet
 
-from nfvportal.config.section import Data, Section
-from nfvportal.inventory.models import DeviceKind
-from nfvportal.netbox.api.serializers import NetBoxSourceSerializer
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.services import source_delete, source_save
-from nfvportal.pages import widgets
-from nfvportal.pages.form_layout import Step
+from nfvportal.portal.config.netbox.api.serializers import NetBoxSourceSerializer
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.services import source_delete, source_save
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.inventory.models import DeviceKind
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.form_layout import Step
 
 
 class Sources(Section):

@@ -7,13 +7,13 @@ from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.core.exceptions import ValidationError
 from django.db import transaction
 
-from nfvportal.alarms.services import alarms_clear_where
-from nfvportal.audit.journal import recorded
-from nfvportal.audit.services import audit_record
-from nfvportal.inventory.services import validation_reported
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.netbox.client import address_of, authorization, tls_context
-from nfvportal.netbox.models import Source
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.services import alarms_clear_where
+from nfvportal.portal.audit.journal import recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.config.netbox.client import address_of, authorization, tls_context
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.inventory.services import validation_reported
 
 # Without the token, which is never shown.
 EDITABLE: Final = (

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from nfvportal.inventory.models import Site
-from nfvportal.netbox.models import Source
 from nfvportal.plugins import Consequence
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.inventory.models import Site
 
 
 def removal_steps(site: Site) -> Iterator[Consequence]:

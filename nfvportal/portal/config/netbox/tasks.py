@@ -3,9 +3,9 @@
 from celery import shared_task
 from django.db.models import Expression
 
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.schedule import schedule_sweep
-from nfvportal.workers.work import Work
+from nfvportal.portal.base.work import Work
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.schedule import schedule_sweep
 
 
 @shared_task(name="netbox.sweep")

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.netbox import views
+from nfvportal.portal.config.netbox import views
 
 urlpatterns = [
     path("", views.sources, name="netbox"),

@@ -8,12 +8,12 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.views.decorators.http import require_POST
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.changes.pages import object_page
-from nfvportal.config.models import RunAction
-from nfvportal.netbox.imports import import_start
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.services import source_delete
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.config.changes.pages import object_page
+from nfvportal.portal.config.models import RunAction
+from nfvportal.portal.config.netbox.imports import import_start
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.services import source_delete
 
 
 @role_required(Role.ADMIN)

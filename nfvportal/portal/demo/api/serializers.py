@@ -3,7 +3,7 @@
 from rest_framework import serializers
 
 from nfvportal.lab.faults import FAULT_KINDS
-from nfvportal.rest.strict import FiniteFloatField, StrictSerializer
+from nfvportal.portal.web.rest.strict import FiniteFloatField, StrictSerializer
 
 MAX_DURATION_S = 3600
 

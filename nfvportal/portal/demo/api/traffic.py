@@ -5,11 +5,11 @@ from rest_framework import serializers
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from nfvportal.audit.services import audit_record
-from nfvportal.rest.strict import FiniteFloatField, StrictSerializer
-from nfvportal.testbed.api.serializers import MAX_DURATION_S
-from nfvportal.testbed.api.views import LabView
-from nfvportal.testbed.demo import traffic_request, traffic_states
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.demo.api.serializers import MAX_DURATION_S
+from nfvportal.portal.demo.api.views import LabView
+from nfvportal.portal.demo.demo import traffic_request, traffic_states
+from nfvportal.portal.web.rest.strict import FiniteFloatField, StrictSerializer
 
 
 class TrafficRequestSerializer(StrictSerializer):

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.testbed.api import traffic, views
+from nfvportal.portal.demo.api import traffic, views
 
 urlpatterns = [
     path("", views.StatusView.as_view(), name="lab_status"),

@@ -11,16 +11,16 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
-from nfvportal.audit.services import audit_record
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.jobs.services import job_start
 from nfvportal.lab.client import LabRefused, LabUnavailable
 from nfvportal.lab.topology import list_topologies
-from nfvportal.rest.problems import UnavailableError
-from nfvportal.rest.strict import check_filters
-from nfvportal.rest.views import accepted
-from nfvportal.testbed.api.serializers import FaultSerializer
-from nfvportal.testbed.services import fault_clear, lab
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.demo.api.serializers import FaultSerializer
+from nfvportal.portal.demo.services import fault_clear, lab
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.web.rest.problems import UnavailableError
+from nfvportal.portal.web.rest.strict import check_filters
+from nfvportal.portal.web.rest.views import accepted
 
 
 class LabView(APIView):

@@ -4,8 +4,8 @@ from typing import Any
 
 from rest_framework import serializers
 
-from nfvportal.events.models import Event, Severity
-from nfvportal.events.selectors import event_data
+from nfvportal.portal.events.models import Event, Severity
+from nfvportal.portal.events.selectors import event_data
 
 
 class EventSerializer(serializers.Serializer[Event]):

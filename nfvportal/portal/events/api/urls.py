@@ -2,7 +2,7 @@
 
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.events.api.views import EventViewSet
+from nfvportal.portal.events.api.views import EventViewSet
 
 router = SimpleRouter(use_regex_path=False)
 router.register("", EventViewSet, basename="event")

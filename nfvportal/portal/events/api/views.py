@@ -6,11 +6,11 @@ from django.db.models import QuerySet
 from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import OpenApiParameter, extend_schema, extend_schema_view
 
-from nfvportal.events.api.serializers import EventSerializer
-from nfvportal.events.models import Event, Severity
-from nfvportal.events.selectors import event_list
-from nfvportal.rest.strict import choice_filter, text_filter
-from nfvportal.rest.views import READ_BY_SITE, ReadViewSet
+from nfvportal.portal.events.api.serializers import EventSerializer
+from nfvportal.portal.events.models import Event, Severity
+from nfvportal.portal.events.selectors import event_list
+from nfvportal.portal.web.rest.strict import choice_filter, text_filter
+from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
 
 
 @extend_schema_view(

@@ -31,10 +31,10 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final, Literal
 
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.parts import patch_of, spec_text, split_frame
-from nfvportal.lib.wire import Frame
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.parts import patch_of, spec_text, split_frame
+from nfvportal.common.wire import Frame
 
 HEARTBEAT_S: Final = 5.0
 HELLO_WITHIN_S: Final = 5.0

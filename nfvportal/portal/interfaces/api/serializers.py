@@ -4,8 +4,8 @@ from typing import Any
 
 from rest_framework import serializers
 
-from nfvportal.events.api.serializers import EventSerializer
-from nfvportal.interfaces.models import ActionRun
+from nfvportal.portal.events.api.serializers import EventSerializer
+from nfvportal.portal.interfaces.models import ActionRun
 
 
 class EventDeclarationSerializer(serializers.Serializer[Any]):

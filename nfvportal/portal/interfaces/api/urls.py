@@ -3,7 +3,7 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.interfaces.api import views
+from nfvportal.portal.interfaces.api import views
 
 router = SimpleRouter(use_regex_path=False)
 router.register("runs", views.ActionRunViewSet, basename="action-run")

@@ -13,25 +13,25 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
-from nfvportal.accounts.access import role_of, within_sites
-from nfvportal.accounts.models import ApiToken
-from nfvportal.events.cursor import events_after
-from nfvportal.events.models import Event
-from nfvportal.interfaces.api.serializers import (
+from nfvportal.common.checks import object_of
+from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import role_of, within_sites
+from nfvportal.portal.accounts.models import ApiToken
+from nfvportal.portal.events.cursor import events_after
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.api.serializers import (
     ActionRunSerializer,
     EventPageSerializer,
     InterfacesSerializer,
 )
-from nfvportal.interfaces.catalogue import event_named
-from nfvportal.interfaces.contract import Caller, NotProvidedError, StateConflictError
-from nfvportal.interfaces.models import ActionRun
-from nfvportal.interfaces.selectors import action_run_list, interfaces_data
-from nfvportal.interfaces.services import action_run, action_undo, query_run
-from nfvportal.lib.checks import object_of
-from nfvportal.plugins.registry import registry
-from nfvportal.rest.problems import ConflictError
-from nfvportal.rest.strict import check_filters, text_filter, whole_filter
-from nfvportal.rest.views import ReadViewSet
+from nfvportal.portal.interfaces.catalogue import event_named
+from nfvportal.portal.interfaces.contract import Caller, NotProvidedError, StateConflictError
+from nfvportal.portal.interfaces.models import ActionRun
+from nfvportal.portal.interfaces.selectors import action_run_list, interfaces_data
+from nfvportal.portal.interfaces.services import action_run, action_undo, query_run
+from nfvportal.portal.web.rest.problems import ConflictError
+from nfvportal.portal.web.rest.strict import check_filters, text_filter, whole_filter
+from nfvportal.portal.web.rest.views import ReadViewSet
 
 RUN_FILTERS = ("action", "subject", "actor")
 

@@ -11,23 +11,23 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.viewsets import GenericViewSet
 
-from nfvportal.inputs.tables import TableContent
-from nfvportal.inputs.values import parse_flag
-from nfvportal.inventory.api.serializers import ImportFileSerializer, ImportSerializer
-from nfvportal.inventory.csv_exchange import columns_of, table_rows, table_values
-from nfvportal.inventory.import_job import import_start
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.rest.parsers import BoundedJSONParser
-from nfvportal.rest.strict import check_filters
-from nfvportal.rest.table_export import (
+from nfvportal.common.inputs.tables import TableContent
+from nfvportal.common.inputs.values import parse_flag
+from nfvportal.portal.inventory.api.serializers import ImportFileSerializer, ImportSerializer
+from nfvportal.portal.inventory.tables.csv_exchange import columns_of, table_rows, table_values
+from nfvportal.portal.inventory.tables.import_job import import_start
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.web.rest.parsers import BoundedJSONParser
+from nfvportal.portal.web.rest.strict import check_filters
+from nfvportal.portal.web.rest.table_export import (
     EXPORT_RESPONSES,
     FORMAT_PARAMETER,
     FileNegotiation,
     export_format,
     table_response,
 )
-from nfvportal.rest.table_upload import FILE_PARSERS, FILE_REQUEST, has_media_type, uploaded_table
-from nfvportal.rest.views import accepted
+from nfvportal.portal.web.rest.table_upload import FILE_PARSERS, FILE_REQUEST, has_media_type, uploaded_table
+from nfvportal.portal.web.rest.views import accepted
 
 
 class CsvActions(GenericViewSet[Any]):

@@ -7,15 +7,15 @@ from drf_spectacular.utils import extend_schema_field, extend_schema_serializer
 from rest_framework import serializers
 from rest_framework.relations import PKOnlyObject
 
-from nfvportal.inputs.tables import MAX_TABLE_BYTES
-from nfvportal.inventory.answers import APPLY_STATES, Answer, AnswerWord
-from nfvportal.inventory.enrolment import MAX_INTERFACES
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.inventory.services import EDITABLE
-from nfvportal.inventory.validators import MAX_ADDRESSES
-from nfvportal.rest.renamed import renamed_fields
-from nfvportal.rest.strict import StrictModelSerializer, StrictSerializer
-from nfvportal.rest.table_upload import TableFileSerializer
+from nfvportal.common.inputs.tables import MAX_TABLE_BYTES
+from nfvportal.portal.inventory.answers import APPLY_STATES, Answer, AnswerWord
+from nfvportal.portal.inventory.enrolment import MAX_INTERFACES
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.services import EDITABLE
+from nfvportal.portal.inventory.validators import MAX_ADDRESSES
+from nfvportal.portal.web.rest.renamed import renamed_fields
+from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
+from nfvportal.portal.web.rest.table_upload import TableFileSerializer
 
 
 class SiteSerializer(StrictModelSerializer):

@@ -3,7 +3,7 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.inventory.api import views
+from nfvportal.portal.inventory.api import views
 
 router = SimpleRouter()
 router.register("sites", views.SiteViewSet, basename="site")

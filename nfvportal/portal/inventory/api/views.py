@@ -13,11 +13,12 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
-from nfvportal.interfaces.contract import StateConflictError
-from nfvportal.inventory import selectors, services
-from nfvportal.inventory.answers import answers_of
-from nfvportal.inventory.api.csv_actions import CsvActions
-from nfvportal.inventory.api.serializers import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.interfaces.contract import StateConflictError
+from nfvportal.portal.inventory import selectors, services
+from nfvportal.portal.inventory.answers import answers_of
+from nfvportal.portal.inventory.api.csv_actions import CsvActions
+from nfvportal.portal.inventory.api.serializers import (
     AnswerSerializer,
     DeviceSerializer,
     DeviceTokenSerializer,
@@ -28,23 +29,30 @@ from nfvportal.inventory.api.serializers import (
     SiteRemovalSerializer,
     SiteSerializer,
 )
-from nfvportal.inventory.enrolment import (
+from nfvportal.portal.inventory.enrolment import (
     device_enrol,
     enrolment_commands,
     enrolment_open,
     join_line,
     portal_url,
 )
-from nfvportal.inventory.models import Device, DeviceKind, DeviceStatus, Interface, Link, LinkKind, Site
-from nfvportal.inventory.site_removal import site_removal_plan, site_remove
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.jobs.services import job_start
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.entity_tags import check_match, entity_tag
-from nfvportal.rest.permissions import AdminOnly, ViewerReadsAdminWrites
-from nfvportal.rest.problems import ConflictError
-from nfvportal.rest.strict import StrictSerializer, check_filters, choice_filter, text_filter
-from nfvportal.rest.views import READ_BY_SITE, EditViewSet, accepted, tagged
+from nfvportal.portal.inventory.models import (
+    Device,
+    DeviceKind,
+    DeviceStatus,
+    Interface,
+    Link,
+    LinkKind,
+    Site,
+)
+from nfvportal.portal.inventory.site_removal import site_removal_plan, site_remove
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.web.rest.entity_tags import check_match, entity_tag
+from nfvportal.portal.web.rest.permissions import AdminOnly, ViewerReadsAdminWrites
+from nfvportal.portal.web.rest.problems import ConflictError
+from nfvportal.portal.web.rest.strict import StrictSerializer, check_filters, choice_filter, text_filter
+from nfvportal.portal.web.rest.views import READ_BY_SITE, EditViewSet, accepted, tagged
 
 
 def _filters(**described: str) -> list[OpenApiParameter]:

@@ -5,7 +5,7 @@ import json
 import django.db.models.functions.datetime
 from django.db import migrations, models
 
-import nfvportal.accounts.fields
+import nfvportal.portal.accounts.fields
 
 
 def specs_encrypt(apps, schema_editor):
@@ -65,7 +65,7 @@ class Migration(migrations.Migration):
         migrations.AddField(
             model_name="desiredstate",
             name="spec",
-            field=nfvportal.accounts.fields.SealedJSONField(blank=True, null=True),
+            field=nfvportal.portal.accounts.fields.SealedJSONField(blank=True, null=True),
         ),
         migrations.RunPython(specs_encrypt, migrations.RunPython.noop),
         migrations.RemoveField(model_name="desiredstate", name="plain_spec"),

@@ -13,14 +13,14 @@ from django.db import transaction
 from django.db.models import Model, QuerySet
 from rest_framework import serializers
 
-from nfvportal.inputs.table_writer import cell_text, write_csv
-from nfvportal.inputs.tables import Table, TableContent, read_table
-from nfvportal.inputs.text import is_storable, place
-from nfvportal.inventory.bulk import bulk_changes
-from nfvportal.inventory.services import Actor
-from nfvportal.inventory.table_cells import CellReader, validated
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.table_writer import cell_text, write_csv
+from nfvportal.common.inputs.tables import Table, TableContent, read_table
+from nfvportal.common.inputs.text import is_storable, place
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.bulk import bulk_changes
+from nfvportal.portal.inventory.services import Actor
+from nfvportal.portal.inventory.tables.table_cells import CellReader, validated
 
 MAX_ERRORS = 20
 CSV_TABLES = registry().csv_tables

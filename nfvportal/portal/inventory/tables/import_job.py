@@ -6,11 +6,11 @@ from typing import Any
 
 from django.contrib.auth.models import User
 
-from nfvportal.inputs.tables import TableContent
-from nfvportal.inventory.csv_exchange import table_import
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.jobs.services import job_start
+from nfvportal.common.inputs.tables import TableContent
+from nfvportal.portal.inventory.tables.csv_exchange import table_import
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import JobHandle
+from nfvportal.portal.jobs.services import job_start
 
 PROGRESS_STEP = 50
 

@@ -14,14 +14,20 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import URLPattern, path
 
-from nfvportal.accounts.read_only import WholeAdmin
-from nfvportal.inputs.values import split_list
-from nfvportal.inventory.csv_exchange import columns_of, table_import, table_read, table_rows, table_values
-from nfvportal.inventory.import_job import import_start
-from nfvportal.lib.checks import nested_at_most
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.fields import MacField, PortField, RateField, TableForm, value_kind
-from nfvportal.rest.table_export import table_response
+from nfvportal.common.checks import nested_at_most
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import split_list
+from nfvportal.portal.accounts.read_only import WholeAdmin
+from nfvportal.portal.inventory.tables.csv_exchange import (
+    columns_of,
+    table_import,
+    table_read,
+    table_rows,
+    table_values,
+)
+from nfvportal.portal.inventory.tables.import_job import import_start
+from nfvportal.portal.web.pages.fields import MacField, PortField, RateField, TableForm, value_kind
+from nfvportal.portal.web.rest.table_export import table_response
 
 MAX_ROWS_IN_REQUEST: Final = 100  # larger imports run as a job
 EXPORT_ACTIONS: Final = ("export_xlsx", "export_excel_csv", "export_csv")

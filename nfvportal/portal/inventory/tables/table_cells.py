@@ -8,12 +8,12 @@ from typing import Any, Final
 
 from rest_framework import serializers
 
-from nfvportal.inputs import values
-from nfvportal.inputs.tables import Table, column_key
-from nfvportal.inputs.workbooks import DateText
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.fields import MacField, RateField
-from nfvportal.rest.problems import field_errors
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs import values
+from nfvportal.common.inputs.tables import Table, column_key
+from nfvportal.common.inputs.workbooks import DateText
+from nfvportal.portal.web.rest.fields import MacField, RateField
+from nfvportal.portal.web.rest.problems import field_errors
 
 _LISTS: Final = (serializers.ListField, serializers.ManyRelatedField, serializers.JSONField)
 _FRACTIONS: Final = (serializers.FloatField, serializers.DecimalField)

@@ -4,8 +4,8 @@ from typing import Any
 
 from rest_framework import serializers
 
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.selectors import job_data
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.selectors import job_data
 
 
 class JobSerializer(serializers.Serializer[Job]):

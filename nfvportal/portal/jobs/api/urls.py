@@ -2,7 +2,7 @@
 
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.jobs.api.views import JobViewSet
+from nfvportal.portal.jobs.api.views import JobViewSet
 
 router = SimpleRouter(use_regex_path=False)
 router.register("", JobViewSet, basename="job")

@@ -11,14 +11,14 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from nfvportal.accounts.access import has_role
-from nfvportal.jobs import services
-from nfvportal.jobs.api.serializers import JobSerializer
-from nfvportal.jobs.kinds import JOB_KINDS
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.selectors import job_list
-from nfvportal.rest.strict import choice_filter
-from nfvportal.rest.views import ReadViewSet
+from nfvportal.portal.accounts.access import has_role
+from nfvportal.portal.jobs import services
+from nfvportal.portal.jobs.api.serializers import JobSerializer
+from nfvportal.portal.jobs.kinds import JOB_KINDS
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.selectors import job_list
+from nfvportal.portal.web.rest.strict import choice_filter
+from nfvportal.portal.web.rest.views import ReadViewSet
 
 
 @extend_schema_view(

@@ -3,7 +3,7 @@
 from drf_spectacular.utils import extend_schema
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.notices.api import views
+from nfvportal.portal.notices.api import views
 
 
 @extend_schema(deprecated=True)

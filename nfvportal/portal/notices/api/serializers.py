@@ -3,10 +3,10 @@
 from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
-from nfvportal.inventory.models import Site
-from nfvportal.notices.models import Notice, Recipient, Silence
-from nfvportal.rest.renamed import renamed_fields
-from nfvportal.rest.strict import StrictModelSerializer
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Notice, Recipient, Silence
+from nfvportal.portal.web.rest.renamed import renamed_fields
+from nfvportal.portal.web.rest.strict import StrictModelSerializer
 
 
 @renamed_fields(only_untaken="only_unacknowledged")

@@ -2,7 +2,7 @@
 
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.notices.api.views import NoticeViewSet, RecipientViewSet, SilenceViewSet
+from nfvportal.portal.notices.api.views import NoticeViewSet, RecipientViewSet, SilenceViewSet
 
 router = SimpleRouter(use_regex_path=False)
 router.register("recipients", RecipientViewSet, basename="recipient")

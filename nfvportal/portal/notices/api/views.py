@@ -11,11 +11,11 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from nfvportal.notices import services
-from nfvportal.notices.api.serializers import NoticeSerializer, RecipientSerializer, SilenceSerializer
-from nfvportal.notices.models import Notice, Recipient, Silence
-from nfvportal.rest.permissions import AdminOnly
-from nfvportal.rest.views import READ_BY_SITE, EditViewSet, ReadViewSet
+from nfvportal.portal.notices import services
+from nfvportal.portal.notices.api.serializers import NoticeSerializer, RecipientSerializer, SilenceSerializer
+from nfvportal.portal.notices.models import Notice, Recipient, Silence
+from nfvportal.portal.web.rest.permissions import AdminOnly
+from nfvportal.portal.web.rest.views import READ_BY_SITE, EditViewSet, ReadViewSet
 
 
 class NoticesEditViewSet(EditViewSet):

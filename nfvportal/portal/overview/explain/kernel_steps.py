@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from nfvportal.linux.netlink import TABLE_MAIN
-from nfvportal.linux.nft_interpreter import OWN_TABLES
-from nfvportal.linux.numbers import BUILT_IN
-from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
+from nfvportal.datapath.linux.netlink import TABLE_MAIN
+from nfvportal.datapath.linux.nft_interpreter import OWN_TABLES
+from nfvportal.datapath.linux.numbers import BUILT_IN
+from nfvportal.datapath.linux.trace_records import Packet, Trace, TraceEvent
 from nfvportal.plugins import Step
 
 

@@ -6,18 +6,18 @@ from dataclasses import asdict, replace
 from pkgutil import resolve_name
 from typing import Any, Final
 
-from nfvportal.accounts.access import sites_of, within_sites
-from nfvportal.explain.kernel_steps import arrival_step, kernel_steps
-from nfvportal.inputs.records import record
-from nfvportal.interfaces.contract import Caller
-from nfvportal.inventory.agent_messages import NoAnswerError, Question
-from nfvportal.inventory.models import Device, Site
-from nfvportal.lib import wire
-from nfvportal.lib.checks import object_of
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.trace_records import Packet, Trace
+from nfvportal.common import wire
+from nfvportal.common.checks import object_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import record
+from nfvportal.datapath.linux.trace_records import Packet, Trace
 from nfvportal.plugins import Explanation, Inspection, Step
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import sites_of, within_sites
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.overview.explain.kernel_steps import arrival_step, kernel_steps
 
 logger = logging.getLogger(__name__)
 # The first dynamic port: rules are unlikely to name it.

@@ -2,6 +2,6 @@
 
 from django.urls import path
 
-from nfvportal.explain import views
+from nfvportal.portal.overview.explain import views
 
 urlpatterns = [path("sites/<int:pk>/explain/", views.explain, name="site-explain")]

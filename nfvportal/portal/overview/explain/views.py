@@ -8,13 +8,13 @@ from django.contrib.auth.models import User
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
-from nfvportal.accounts.access import Role, role_required, within_sites
-from nfvportal.explain.queries import DEFAULT_SOURCE_PORT, devices_of
-from nfvportal.interfaces.contract import Caller
-from nfvportal.interfaces.services import query_run
-from nfvportal.inventory.models import Device, Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.trace_records import PROTOCOLS
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.trace_records import PROTOCOLS
+from nfvportal.portal.accounts.access import Role, role_required, within_sites
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.services import query_run
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.overview.explain.queries import DEFAULT_SOURCE_PORT, devices_of
 
 # Verdict -> the state that colours it.
 STATES: Final = {"dropped": "down", "drop": "down", "depends": "degraded", "unknown": "unknown"}

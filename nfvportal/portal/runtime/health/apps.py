@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class HealthConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.health"
+    name = "nfvportal.portal.runtime.health"
     label = "health"

@@ -8,7 +8,7 @@ from typing import cast
 import redis
 from django.conf import settings
 
-from nfvportal.workers.queues import QUEUES
+from nfvportal.plugins.queues import QUEUES
 
 PREFIX = "nfvportal:heartbeat:"
 SERVERS_KEY = "nfvportal:servers"

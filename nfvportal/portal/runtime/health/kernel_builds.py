@@ -6,9 +6,9 @@ from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.plane.jit.progress import progress_of
+from nfvportal.datapath.plane.jit.progress import progress_of
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.access import Role, role_required
 
 
 class RunningBuild(TypedDict):

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from django.http import HttpRequest, HttpResponse
 from prometheus_client import Counter, Histogram
 
-from nfvportal.health import views
+from nfvportal.portal.runtime.health import views
 
 REQUESTS = Counter("nfvportal_http_requests", "HTTP requests", ["method", "view", "status"])
 LATENCY = Histogram("nfvportal_http_request_seconds", "HTTP request duration", ["view"])

@@ -15,12 +15,12 @@ from django.db import DatabaseError, connection
 from django.db.migrations.executor import MigrationExecutor
 from django.utils import timezone
 
-from nfvportal.health.heartbeats import heartbeat_ages_s, server_ages_s, valkey, waiting_counts
-from nfvportal.jobs.models import Job, JobState
 from nfvportal.lab.client import LabClient, LabRefused, LabUnavailable
-from nfvportal.rest.outages import full_disk_words
-from nfvportal.servers.keys import keys_problem
-from nfvportal.workers.queues import QUEUES
+from nfvportal.plugins.queues import QUEUES
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.runtime.health.heartbeats import heartbeat_ages_s, server_ages_s, valkey, waiting_counts
+from nfvportal.portal.runtime.servers.keys import keys_problem
+from nfvportal.portal.web.rest.outages import full_disk_words
 
 STALE_S = 15.0
 WAITING_MAX: Final = 1000  # tasks; more are minutes of work

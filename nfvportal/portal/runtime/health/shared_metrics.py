@@ -21,7 +21,7 @@ from prometheus_client import REGISTRY, CollectorRegistry
 from prometheus_client.core import Metric
 from prometheus_client.registry import Collector
 
-from nfvportal.health.heartbeats import valkey
+from nfvportal.portal.runtime.health.heartbeats import valkey
 
 logger = logging.getLogger(__name__)
 PREFIX: Final = "nfvportal:metrics:"

@@ -2,10 +2,10 @@
 
 from celery import Task, shared_task, signals
 
-from nfvportal.health.heartbeats import heartbeat_write
-from nfvportal.health.selectors import part_health
-from nfvportal.health.shared_metrics import metrics_push_start, metrics_push_stop
-from nfvportal.live.publish import followed, publish
+from nfvportal.portal.runtime.health.heartbeats import heartbeat_write
+from nfvportal.portal.runtime.health.selectors import part_health
+from nfvportal.portal.runtime.health.shared_metrics import metrics_push_start, metrics_push_stop
+from nfvportal.portal.web.live.publish import followed, publish
 
 
 def _push_from_now_on(task: Task, **_: object) -> None:

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.health import kernel_builds, views
+from nfvportal.portal.runtime.health import kernel_builds, views
 
 urlpatterns = [
     path("metrics", views.metrics, name="metrics"),

@@ -9,12 +9,12 @@ from django.template.loader import render_to_string
 from django.views.decorators.http import require_safe
 from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, generate_latest
 
-from nfvportal.accounts.access import Role, has_role
-from nfvportal.accounts.services import user_for_token
-from nfvportal.health.metrics import network_metrics
-from nfvportal.health.selectors import readiness
-from nfvportal.health.shared_metrics import SharedCollector, metrics_push
-from nfvportal.rest.outages import full_disk_words, trouble_words
+from nfvportal.portal.accounts.access import Role, has_role
+from nfvportal.portal.accounts.services import user_for_token
+from nfvportal.portal.runtime.health.metrics import network_metrics
+from nfvportal.portal.runtime.health.selectors import readiness
+from nfvportal.portal.runtime.health.shared_metrics import SharedCollector, metrics_push
+from nfvportal.portal.web.rest.outages import full_disk_words, trouble_words
 
 
 @require_safe

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class ServersConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.servers"
+    name = "nfvportal.portal.runtime.servers"
     label = "servers"

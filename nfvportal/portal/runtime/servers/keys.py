@@ -12,8 +12,8 @@ from django.conf import settings
 from django.db import connection, transaction
 from django.utils import timezone
 
-from nfvportal.conf.layout import COMMAND
-from nfvportal.servers.models import KeyFingerprint, Server
+from nfvportal.common.layout import COMMAND
+from nfvportal.portal.runtime.servers.models import KeyFingerprint, Server
 
 SECRET_KEY: Final = "SECRET_KEY"  # noqa: S105  the setting's name
 FIELD_KEYS: Final = "FIELD_KEYS"

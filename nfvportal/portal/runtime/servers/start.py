@@ -11,7 +11,7 @@ from typing import Final
 
 from django.db import Error, connection
 
-from nfvportal.servers.keys import KeyMismatchError, server_register
+from nfvportal.portal.runtime.servers.keys import KeyMismatchError, server_register
 
 logger = logging.getLogger(__name__)
 RETRY_EVERY_S: Final = 0.25

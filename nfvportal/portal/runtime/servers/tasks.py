@@ -2,7 +2,7 @@
 
 from celery import signals
 
-from nfvportal.servers.start import keys_guard
+from nfvportal.portal.runtime.servers.start import keys_guard
 
 
 def _guard(**_: object) -> None:

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class LiveConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.live"
+    name = "nfvportal.portal.web.live"
     label = "live"

@@ -21,13 +21,13 @@ from django.http.request import split_domain_port, validate_host
 from django.utils.crypto import constant_time_compare
 from prometheus_client import Counter
 
-from nfvportal.accounts.access import Role, has_role, role_of, sites_of
-from nfvportal.accounts.services import user_for_token
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.live.client import Client
-from nfvportal.live.frames import MAX_TOPICS, decode_request, error_text
-from nfvportal.live.hub import Hub, hub_get
-from nfvportal.live.topics import topic_find
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, has_role, role_of, sites_of
+from nfvportal.portal.accounts.services import user_for_token
+from nfvportal.portal.web.live.client import Client
+from nfvportal.portal.web.live.frames import MAX_TOPICS, decode_request, error_text
+from nfvportal.portal.web.live.hub import Hub, hub_get
+from nfvportal.portal.web.live.topics import topic_find
 
 logger = logging.getLogger(__name__)
 Message = MutableMapping[str, Any]

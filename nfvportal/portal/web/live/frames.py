@@ -4,7 +4,7 @@ import json
 from dataclasses import dataclass
 from typing import Any, Final
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 MAX_REQUEST_BYTES: Final = 16_384
 MAX_TOPIC_LENGTH: Final = 80

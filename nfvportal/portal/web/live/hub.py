@@ -25,15 +25,15 @@ from redis.asyncio.client import PubSub
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 
-from nfvportal.accounts.access import sites_of
-from nfvportal.accounts.services import ACCESS_CHANNEL
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.live.client import Client
-from nfvportal.live.feed import Feed
-from nfvportal.live.frames import error_text, ping_text, snapshot_text, telemetry_text
-from nfvportal.live.publish import EVENT_CHANNEL, LATEST_CHANNEL, SEQ_KEY, encode
-from nfvportal.live.topics import snapshot_function, topic_find
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import Topic
+from nfvportal.portal.accounts.access import sites_of
+from nfvportal.portal.accounts.services import ACCESS_CHANNEL
+from nfvportal.portal.web.live.client import Client
+from nfvportal.portal.web.live.feed import Feed
+from nfvportal.portal.web.live.frames import error_text, ping_text, snapshot_text, telemetry_text
+from nfvportal.portal.web.live.publish import EVENT_CHANNEL, LATEST_CHANNEL, SEQ_KEY, encode
+from nfvportal.portal.web.live.topics import snapshot_function, topic_find
 
 logger = logging.getLogger(__name__)
 PING_S: Final = 5.0

@@ -15,7 +15,7 @@ from typing import Final
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
 
-from nfvportal.conf.layout import RESOURCE_DIR
+from nfvportal.common.layout import RESOURCE_DIR
 
 DOCS_DIR: Final = RESOURCE_DIR / "docs"
 INDEX: Final = "README.md"

@@ -2,6 +2,6 @@
 
 from django.urls import path
 
-from nfvportal.manual.views import manual
+from nfvportal.portal.web.manual.views import manual
 
 urlpatterns = [path("", manual, name="manual"), path("<path:path>", manual, name="manual-page")]

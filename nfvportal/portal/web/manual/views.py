@@ -4,8 +4,8 @@ from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_safe
 
-from nfvportal.accounts.access import Role, role_required
-from nfvportal.manual.pages import INDEX, manual_files, manual_page
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.web.manual.pages import INDEX, manual_files, manual_page
 
 FILE_TYPES = {
     ".png": "image/png",

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 from django import forms
 from django.db import models
 
-from nfvportal.inputs.tables import MAX_TABLE_BYTES, TableContent, table_content
-from nfvportal.inputs.values import MAX_PORT, format_rate, parse_mac, parse_port, parse_rate
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.tables import MAX_TABLE_BYTES, TableContent, table_content
+from nfvportal.common.inputs.values import MAX_PORT, format_rate, parse_mac, parse_port, parse_rate
 
 
 @contextmanager

@@ -4,7 +4,7 @@ from typing import Any
 
 from django import forms
 
-from nfvportal.inputs.documents import DocumentError, read_document
+from nfvportal.common.inputs.documents import DocumentError, read_document
 
 
 class StrictJSONField(forms.JSONField):

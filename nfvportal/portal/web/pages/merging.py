@@ -6,7 +6,7 @@ from typing import Any
 from django import forms
 from django.http import QueryDict
 
-from nfvportal.pages.widgets import RowsWidget, SecretField
+from nfvportal.portal.web.pages.widgets import RowsWidget, SecretField
 
 
 def merge_input(

@@ -11,8 +11,8 @@ from django.template.loader import render_to_string
 from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString
 
-from nfvportal.inputs.notations import list_items
-from nfvportal.inputs.values import split_list
+from nfvportal.common.inputs.notations import list_items
+from nfvportal.common.inputs.values import split_list
 
 Cells = Sequence[str]
 

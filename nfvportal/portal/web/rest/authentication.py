@@ -6,8 +6,8 @@ from rest_framework.authentication import BaseAuthentication, SessionAuthenticat
 from rest_framework.exceptions import AuthenticationFailed
 from rest_framework.request import Request
 
-from nfvportal.accounts.models import ApiToken
-from nfvportal.accounts.services import api_token_authenticate
+from nfvportal.portal.accounts.models import ApiToken
+from nfvportal.portal.accounts.services import api_token_authenticate
 
 CHALLENGE = 'Bearer realm="nfvportal"'
 
@@ -41,7 +41,7 @@ class StrictSessionAuthentication(SessionAuthentication):
 class BearerScheme(OpenApiAuthenticationExtension):  # type: ignore[no-untyped-call]  # registers itself untyped
     """How the OpenAPI document describes the tokens."""
 
-    target_class = "nfvportal.rest.authentication.BearerAuthentication"
+    target_class = "nfvportal.portal.web.rest.authentication.BearerAuthentication"
     name = "bearerAuth"
 
     def get_security_definition(self, auto_schema: object) -> dict[str, str]:
@@ -52,7 +52,7 @@ class BearerScheme(OpenApiAuthenticationExtension):  # type: ignore[no-untyped-c
 class SessionScheme(OpenApiAuthenticationExtension):  # type: ignore[no-untyped-call]
     """How the OpenAPI document describes the session."""
 
-    target_class = "nfvportal.rest.authentication.StrictSessionAuthentication"
+    target_class = "nfvportal.portal.web.rest.authentication.StrictSessionAuthentication"
     name = "cookieAuth"
 
     def get_security_definition(self, auto_schema: object) -> dict[str, str]:

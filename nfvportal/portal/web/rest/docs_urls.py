@@ -2,6 +2,6 @@
 
 from django.urls import path
 
-from nfvportal.rest.docs import docs
+from nfvportal.portal.web.rest.docs import docs
 
 urlpatterns = [path("", docs, name="api_docs")]

@@ -11,7 +11,7 @@ from typing import Any
 from django.core.serializers.json import DjangoJSONEncoder
 from rest_framework.request import Request
 
-from nfvportal.rest.problems import PreconditionFailedError, PreconditionRequiredError
+from nfvportal.portal.web.rest.problems import PreconditionFailedError, PreconditionRequiredError
 
 
 def entity_tag(data: Mapping[str, Any]) -> str:

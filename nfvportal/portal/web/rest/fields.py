@@ -6,8 +6,8 @@ from typing import Any
 
 from rest_framework import serializers
 
-from nfvportal.inputs.values import MAX_PORT, parse_mac, parse_port, parse_rate
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import MAX_PORT, parse_mac, parse_port, parse_rate
 
 
 @contextmanager

@@ -13,8 +13,8 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.strict import whole_filter
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.web.rest.strict import whole_filter
 
 MAX_PAGE_SIZE = 500
 

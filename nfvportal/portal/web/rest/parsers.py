@@ -7,9 +7,9 @@ from typing import IO, Any, NoReturn
 from rest_framework.exceptions import ParseError
 from rest_framework.parsers import JSONParser
 
-from nfvportal.inputs.documents import DEPTH_MAX, read_document
-from nfvportal.inputs.text import decode
-from nfvportal.lib.checks import nested_at_most
+from nfvportal.common.checks import nested_at_most
+from nfvportal.common.inputs.documents import DEPTH_MAX, read_document
+from nfvportal.common.inputs.text import decode
 
 
 class BoundedJSONParser(JSONParser):

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, ClassVar
 from rest_framework.permissions import SAFE_METHODS, BasePermission
 from rest_framework.request import Request
 
-from nfvportal.accounts.access import Role, has_role, sites_of
-from nfvportal.accounts.models import ApiToken
+from nfvportal.portal.accounts.access import Role, has_role, sites_of
+from nfvportal.portal.accounts.models import ApiToken
 
 if TYPE_CHECKING:  # rest_framework.views reads its default permissions, this module, while it loads
     from rest_framework.views import APIView

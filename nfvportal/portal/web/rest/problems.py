@@ -15,9 +15,9 @@ from rest_framework import exceptions, status
 from rest_framework.response import Response
 from rest_framework.views import set_rollback
 
-from nfvportal.conf.django_apps import disabled_app_conflict
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.outages import trouble_words
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.base.django_apps import disabled_app_conflict
+from nfvportal.portal.web.rest.outages import trouble_words
 
 logger = logging.getLogger(__name__)
 CONTENT_TYPE = "application/problem+json"

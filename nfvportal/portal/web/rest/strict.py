@@ -8,10 +8,10 @@ from django.db import models
 from rest_framework import serializers
 from rest_framework.request import Request
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.fields import value_kind
-from nfvportal.rest.fields import MacField, PortField, RateField, as_validation_error
-from nfvportal.rest.typed import typed_data
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.web.pages.fields import value_kind
+from nfvportal.portal.web.rest.fields import MacField, PortField, RateField, as_validation_error
+from nfvportal.portal.web.rest.typed import typed_data
 
 PAGE_PARAMETERS = frozenset({"page_size", "cursor"})
 BIGGEST_KEY = 2**63 - 1

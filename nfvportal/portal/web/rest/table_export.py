@@ -10,9 +10,9 @@ from rest_framework.negotiation import DefaultContentNegotiation
 from rest_framework.renderers import BaseRenderer
 from rest_framework.request import Request
 
-from nfvportal.inputs.table_writer import Rows, write_csv, write_excel_csv, write_xlsx
-from nfvportal.inputs.workbooks import XLSX_MEDIA_TYPE
-from nfvportal.rest.strict import choice_filter
+from nfvportal.common.inputs.table_writer import Rows, write_csv, write_excel_csv, write_xlsx
+from nfvportal.common.inputs.workbooks import XLSX_MEDIA_TYPE
+from nfvportal.portal.web.rest.strict import choice_filter
 
 EXPORT_FORMATS: Final = ("csv", "excel-csv", "xlsx")
 FORMAT_PARAMETER: Final = OpenApiParameter(

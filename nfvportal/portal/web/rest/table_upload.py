@@ -10,10 +10,10 @@ from rest_framework import serializers
 from rest_framework.parsers import BaseParser, MultiPartParser
 from rest_framework.request import Request
 
-from nfvportal.inputs.tables import MAX_TABLE_BYTES, TableContent, table_content
-from nfvportal.inputs.workbooks import XLSX_MEDIA_TYPE
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.strict import StrictSerializer
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.tables import MAX_TABLE_BYTES, TableContent, table_content
+from nfvportal.common.inputs.workbooks import XLSX_MEDIA_TYPE
+from nfvportal.portal.web.rest.strict import StrictSerializer
 
 _FILE_MEDIA_TYPES: Final = ("text/csv", "text/tab-separated-values", XLSX_MEDIA_TYPE)
 # Clients also label tables with these, and the content decides anyway.

@@ -11,10 +11,10 @@ from typing import Any, Final
 from django.core.exceptions import ValidationError
 from rest_framework import serializers
 
-from nfvportal.inputs.notations import is_address, list_items, with_prefix_length
-from nfvportal.inputs.quantities import has_unit, parse_quantity
-from nfvportal.inputs.values import parse_decimal
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.notations import is_address, list_items, with_prefix_length
+from nfvportal.common.inputs.quantities import has_unit, parse_quantity
+from nfvportal.common.inputs.values import parse_decimal
 
 _ADDRESS_FIELD: Final = re.compile("address|prefix|subnet|network")
 _NUMBERS: Final = (serializers.IntegerField, serializers.FloatField, serializers.DecimalField)

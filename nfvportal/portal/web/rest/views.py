@@ -10,10 +10,10 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.serializers import ModelSerializer
 
-from nfvportal.accounts.access import within_sites
-from nfvportal.audit.journal import journal
-from nfvportal.rest.entity_tags import check_match, entity_tag
-from nfvportal.rest.strict import check_filters
+from nfvportal.portal.accounts.access import within_sites
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.web.rest.entity_tags import check_match, entity_tag
+from nfvportal.portal.web.rest.strict import check_filters
 
 READ_BY_SITE = ("list", "retrieve")
 

@@ -9,8 +9,8 @@ from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 from django.template.defaultfilters import filesizeformat
 
-from nfvportal.supervise.backups import backup_write
-from nfvportal.supervise.errors import SuperviseError
+from nfvportal.server.backups import backup_write
+from nfvportal.server.errors import SuperviseError
 
 
 class Command(BaseCommand):

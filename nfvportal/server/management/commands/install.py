@@ -17,10 +17,11 @@ from urllib.request import ProxyHandler, build_opener
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
-from nfvportal.conf.configuration import read_settings_file
-from nfvportal.conf.layout import IMPORT_ROOT, SERVER_STATE_DIR
+from nfvportal.common.layout import IMPORT_ROOT, SERVER_STATE_DIR
+from nfvportal.environment.configuration import read_settings_file
+from nfvportal.environment.paths import Paths
 from nfvportal.plugins.registry import registry
-from nfvportal.supervise.installation import (
+from nfvportal.server.installation import (
     BYTECODE_CACHE,
     CONNECTIONS,
     CONNECTIONS_MAX,
@@ -33,8 +34,7 @@ from nfvportal.supervise.installation import (
     Server,
     files_of,
 )
-from nfvportal.supervise.keys import keys_ensure
-from nfvportal.supervise.paths import Paths
+from nfvportal.server.keys import keys_ensure
 
 # Where Debian's servers are.
 PLACES = {
@@ -167,7 +167,7 @@ class Command(BaseCommand):
 
     def _prepare(self) -> str | None:
         """Bring the tables up to date; return the first administrator's password if there was none."""
-        prepare = sys.executable, "-m", "nfvportal.supervise.prepare", "--progress"
+        prepare = sys.executable, "-m", "nfvportal.server.prepare", "--progress"
         # It fills the services' cache of bytecode. Otherwise each of them would compile the same modules.
         report = self._run_with_progress("runuser", "-u", USER, "--", "env", BYTECODE_CACHE, *prepare)
         password: str | None = json.loads(report)["password"]

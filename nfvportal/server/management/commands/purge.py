@@ -5,12 +5,12 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import OperationalError
 
-from nfvportal.config.section import SystemActor
-from nfvportal.config.terminal import command_actor
 from nfvportal.plugins.discovery import DEFAULT_APPS
 from nfvportal.plugins.registry import registry
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.purging import app_purge
+from nfvportal.portal.config.section import SystemActor
+from nfvportal.portal.config.terminal import command_actor
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.purging import app_purge
 
 
 class Command(BaseCommand):

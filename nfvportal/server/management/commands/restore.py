@@ -9,9 +9,9 @@ from django.contrib.auth.models import User
 from django.core.management.base import BaseCommand, CommandError
 from django.db import connection
 
-from nfvportal.inventory.models import Device
-from nfvportal.supervise.backups import backup_read
-from nfvportal.supervise.errors import SuperviseError
+from nfvportal.portal.inventory.models import Device
+from nfvportal.server.backups import backup_read
+from nfvportal.server.errors import SuperviseError
 
 
 class Command(BaseCommand):

@@ -11,11 +11,11 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand
 
+from nfvportal.environment.paths import Paths
 from nfvportal.lab.topology import list_topologies
-from nfvportal.supervise.errors import StopRequested, SuperviseError
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.portal import Portal, PortalOptions
-from nfvportal.supervise.setup import SYSTEM_TOOLS, tools_ensure
+from nfvportal.server.errors import StopRequested, SuperviseError
+from nfvportal.server.portal import Portal, PortalOptions
+from nfvportal.server.setup import SYSTEM_TOOLS, tools_ensure
 
 
 def _port(text: str) -> int:

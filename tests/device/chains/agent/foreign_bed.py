@@ -14,7 +14,7 @@ from apps.chains.agent.hosts.programs.third_party import PROGRAMS, Nftables
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.linux.commands import find_program, run_command
+from nfvportal.datapath.linux.commands import find_program, run_command
 from tests.device.in_namespace import in_namespace
 from tests.support.foreign import missing_tool
 from tests.support.slots import SlotBench

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from apps.chains.engine.plane.shim import Shim, shim_encode
-from nfvportal.linux.syscalls import write_sysctls
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.linux.syscalls import write_sysctls
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 from tests.support.waiting import PATIENCE_S
 
 PORTS = ("p1", "p2", "p3", "p4")

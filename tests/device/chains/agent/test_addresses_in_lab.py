@@ -13,9 +13,9 @@ from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.shim import HEADER_BYTES
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.plane.frame_ring import PACKET_MAX
 from tests.device.chains.agent.rack_chains import ONE, chain_of, in_sequence
 from tests.device.chains.agent.rack_replies import PING, transfer
 from tests.support.rack import Rack, Run, rack

@@ -7,10 +7,10 @@ import pytest
 
 from apps.chains.agent.server.installed_types import TypeScanner
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.linux.commands import find_program
-from nfvportal.linux.confinement import confinement_gaps
-from nfvportal.linux.confinement.private import keep_private
-from nfvportal.linux.nftables import has_table
+from nfvportal.datapath.linux.commands import find_program
+from nfvportal.datapath.linux.confinement import confinement_gaps
+from nfvportal.datapath.linux.confinement.private import keep_private
+from nfvportal.datapath.linux.nftables import has_table
 from tests import CHECKOUT
 from tests.device.chains.agent.foreign_bed import OPEN, Bed, with_tool
 from tests.support import prying_nfs

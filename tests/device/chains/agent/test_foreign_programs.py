@@ -9,7 +9,7 @@ from apps.chains.agent.hosts.kinds import check_nf
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check, is_foreign
 from apps.chains.engine.nfs.foreign import FOREIGN
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.chains.agent.foreign_bed import OPEN, with_tool
 from tests.device.in_namespace import in_namespace
 

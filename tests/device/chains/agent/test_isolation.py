@@ -89,7 +89,7 @@ def test_an_nf_that_overwrites_its_shared_memory_harms_no_other_chain(tmp_path):
 
 def test_a_kernel_that_leaves_its_memory_crashes_in_the_tests():
     script = (
-        "import ctypes, sys; from nfvportal.plane.shared_memory import SharedMemory;"
+        "import ctypes, sys; from nfvportal.datapath.plane.shared_memory import SharedMemory;"
         "memory = SharedMemory(104); ctypes.memset(memory.address + int(sys.argv[1]), 1, 1)"
     )
     codes = [

@@ -12,9 +12,9 @@ import pytest
 from apps.chains.agent.classifier.fast.kernel_entries import FIRST_LEASE, KernelEntry
 from apps.chains.agent.classifier.offload.kernel import KernelFlows, key_of
 from apps.chains.agent.classifier.offload.segmenter import ring_takes_offloaded_udp
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import inside_network, new_network, open_network
-from nfvportal.plane.frame_ring import SLOT_BYTES, TO_US, RingSocket
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, open_network
+from nfvportal.datapath.plane.frame_ring import SLOT_BYTES, TO_US, RingSocket
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.old_kernel import UDP_SEGMENT
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.linux.capabilities import kernel_capabilities
-from nfvportal.linux.realtime import PRECEDENCE
+from nfvportal.datapath.linux.capabilities import kernel_capabilities
+from nfvportal.datapath.linux.realtime import PRECEDENCE
 from tests.device.chains.agent.attachment.box import running_box, specs_of
 from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.device.in_namespace import in_namespace
@@ -51,7 +51,7 @@ def test_only_the_packet_path_has_precedence(tmp_path: Path, is_gateway: bool) -
 def test_a_command_inherits_neither_policy_nor_niceness() -> None:
     report = "import os; print(os.sched_getscheduler(0), os.getpriority(os.PRIO_PROCESS, 0))"
     script = (
-        "import os, subprocess, sys; from nfvportal.linux.commands import at_normal_priority; "
+        "import os, subprocess, sys; from nfvportal.datapath.linux.commands import at_normal_priority; "
         f"os.setpriority(os.PRIO_PROCESS, 0, -10); subprocess.run(at_normal_priority(sys.executable, '-c', {report!r}))"
     )
     said = subprocess.check_output([*AS_ON_A_GATEWAY, sys.executable, "-c", script], text=True)

@@ -9,9 +9,9 @@ from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from nfvportal.plane.packet_socket import FRAME_MAX
 from tests.device.chains.agent.rack_chains import ONE, THREE, TWO, chain_of, in_sequence
 from tests.device.chains.agent.rack_replies import (
     BYTES,
@@ -82,7 +82,7 @@ def test_who_sends_learns_of_a_smaller_link_beyond_the_chain(lab: Rack) -> None:
 def test_hosts_may_leave_cutting_and_checksums_to_their_interfaces(lab: Rack) -> None:
     """As containers and virtual machines do: up to 64 kB come as one frame without a checksum. 100 MB each way."""
     chain = chain_of(NAT, FIREWALL, ("kernel", "nftables", {"ruleset": RULES}), name="foreign")
-    call = "import sys; from nfvportal.linux import syscalls; getattr(syscalls, sys.argv[1])('lan0')"
+    call = "import sys; from nfvportal.datapath.linux import syscalls; getattr(syscalls, sys.argv[1])('lan0')"
 
     def offloads(function: str) -> None:
         for node in ("dc-generator", "dc-sink"):

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 import pytest
 
 from apps.chains.agent.switch.drivers import BridgeMdb, SwitchDriver, choose_driver
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.chains.agent.switch_bed import GROUP, OTHER_GROUP, PORTS, Ends, frame_to, make_bridge, sh
 from tests.device.in_namespace import in_namespace
 

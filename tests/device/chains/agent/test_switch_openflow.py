@@ -13,7 +13,7 @@ from apps.chains.agent.switch import drivers as switch_drivers
 from apps.chains.agent.switch import openflow as switch_openflow
 from apps.chains.agent.switch.openflow import OpenFlow
 from apps.chains.agent.switch.role import Switch, parse_switch_spec
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.chains.agent.switch_bed import (
     GROUP,
     OTHER_GROUP,

@@ -12,7 +12,7 @@ import pytest
 
 from apps.chains.agent.traffic import Traffic, frames_of, parse_traffic_spec
 from apps.chains.engine.packets.capture_file import write_pcap
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.in_namespace import in_namespace, ip_json
 from tests.support.waiting import wait_until
 

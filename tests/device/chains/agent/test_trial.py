@@ -7,8 +7,8 @@ from pathlib import Path
 
 from apps.chains.agent.server.self_test import TRIED
 from apps.chains.engine.nfs.registry import MAKERS
-from nfvportal.inventory.agent_archive import agent_archive
-from nfvportal.plane.jit.directory import cache_directory
+from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.portal.fleet.agent_archive import agent_archive
 from tests.device.in_namespace import in_namespace, ip_json
 from tests.support.rack import loops_ensure
 

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from apps.cluster.agent.raft.wire import Wire
-from nfvportal.linux.bpf import shared_memory
+from nfvportal.datapath.linux.bpf import shared_memory
 from tests.device.cluster.agent.raft_bed import KEY
 
 

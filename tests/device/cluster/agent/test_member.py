@@ -8,7 +8,7 @@ import pytest
 
 from apps.cluster.agent import member
 from apps.cluster.agent.member import Member, parse_member_spec
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.cluster.agent.role_context import Context
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.etcd import etcd_run

@@ -7,7 +7,7 @@ import pytest
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.models import Cluster
-from nfvportal.alarms.models import Alarm
+from nfvportal.portal.alarms.models import Alarm
 from tests.device.cluster.agent.relay_states import relayed, states
 from tests.device.cluster.etcd_bed import etcd_bed
 from tests.support.people import session_client

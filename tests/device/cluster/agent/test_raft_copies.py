@@ -4,7 +4,7 @@ import os
 
 from apps.cluster.agent.raft.copies import Copies
 from apps.cluster.agent.raft.wire import Kind, Wire
-from nfvportal.linux.syscalls import inside_network, new_network, offloads_off
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, offloads_off
 from tests.device.cluster.agent.kernel_help import introduced, skip_without_programs
 from tests.device.cluster.agent.raft_bed import KEY, free_names
 from tests.device.in_namespace import in_namespace, ip

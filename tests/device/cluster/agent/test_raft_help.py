@@ -14,7 +14,7 @@ from apps.cluster.agent.raft.client import MapClient
 from apps.cluster.agent.raft.node import RaftNode
 from apps.cluster.agent.raft.offloads import Step
 from apps.cluster.engine.raft.protocol import Role, Settings
-from nfvportal.linux import bpf
+from nfvportal.datapath.linux import bpf
 from tests.device.cluster.agent.kernel_help import skip_without_programs
 from tests.device.cluster.agent.raft_bed import KEY, free_names, torment
 from tests.device.in_namespace import in_namespace

@@ -7,8 +7,8 @@ from itertools import permutations
 import pytest
 
 from apps.cluster.agent.relay.tunnel import relay_of, relays_apply
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.device.in_namespace import in_namespace, ip
 from tests.unit.cluster.kernels import batch
 

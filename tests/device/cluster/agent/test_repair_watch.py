@@ -9,8 +9,8 @@ import pytest
 
 from apps.cluster.agent.probes import tcp_sockets
 from apps.cluster.agent.relay.repair_watch import request_of, stalled_reset
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_command
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import run_command
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
 

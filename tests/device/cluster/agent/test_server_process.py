@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from apps.cluster.agent.server.process import ServerProcess
-from nfvportal.linux.realtime import use_realtime
+from nfvportal.datapath.linux.realtime import use_realtime
 from tests.device.in_namespace import in_namespace
 from tests.support.waiting import wait_until
 

@@ -17,8 +17,8 @@ from apps.cluster.agent.switches.spec import parse_switch_spec
 from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import Routes
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.cluster.agent.switch_specs import GOOD, change
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until

@@ -11,7 +11,7 @@ from apps.cluster.agent.switches.routes import interfaces_now
 from apps.cluster.agent.switches.spec import parse_switch_spec
 from apps.cluster.engine.routes.adjacency import PORT
 from apps.cluster.engine.routes.planner import arborescence_routes
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.cluster.agent.switch_specs import GOOD, change
 from tests.device.cluster.switch_network import SwitchNetwork, connected_pairs, switch_network
 from tests.device.in_namespace import add_wire, in_namespace

@@ -8,7 +8,7 @@ import pytest
 from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.values import SYSCTLS
 from apps.cluster.formats.linux import ip_batch
-from nfvportal.linux.syscalls import inside_network, write_sysctls
+from nfvportal.datapath.linux.syscalls import inside_network, write_sysctls
 from tests.device.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S
 from tests.unit.cluster.engine.routes.networks import K33, delay_ms

@@ -11,7 +11,7 @@ from random import Random
 
 import pytest
 
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.sdk import (
     Entry,
     LockTimeoutError,

@@ -16,7 +16,7 @@ from apps.mptcp.agent.collector_worker import (
     Sender,
     Senders,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.mptcp.agent.exporter import send
 from tests.device.mptcp.agent.role_context import Context, until

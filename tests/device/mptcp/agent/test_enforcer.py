@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from apps.mptcp.agent.enforcer import TABLE, parse_enforcer_spec, table_text
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.launch import launched_lab
-from nfvportal.lib.errors import InvalidInputError
 from tests.support.waiting import wait_until
 
 STREAMS = [sys.executable, "-m", "tests.device.mptcp.agent.streams"]

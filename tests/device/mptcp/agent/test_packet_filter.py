@@ -9,7 +9,7 @@ from apps.mptcp.agent.packet_filter import sampling_program
 from apps.mptcp.agent.pcap_stream import LINK_RAW, pcap_head, pcap_take
 from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.engine.packets.records import PacketRecords
-from nfvportal.plane.packet_ring import PacketRing
+from nfvportal.datapath.plane.packet_ring import PacketRing
 from tests.device.in_namespace import in_namespace
 from tests.device.mptcp.agent.wire import DATA, DSS, NOPS, TIMES, make_wire, send
 from tests.support import mptcp_packets as packets

@@ -9,7 +9,7 @@ from apps.mptcp.agent.record_outlet import RecordOutlet, SourceCounts
 from apps.mptcp.agent.sensor import Sensor, SensorSpec, parse_sensor_spec
 from apps.mptcp.engine.packets.record_batch import BATCH_RECORDS_MAX
 from apps.mptcp.engine.packets.records import PacketRecords
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.mptcp.agent.role_context import Context, until
 from tests.device.mptcp.agent.wire import DATA, make_wire, send

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from apps.mptcp.engine.packets.record_batch import columns_to_records
-from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.common.layout import IMPORT_ROOT
 from tests.device.in_namespace import in_namespace
 from tests.device.mptcp.agent.wire import DATA, make_wire, send
 from tests.support import mptcp_packets as packets

@@ -9,9 +9,9 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from nfvportal.linux import bpf_ingress
-from nfvportal.linux.bpf_code import Code
-from nfvportal.linux.commands import run_command
+from nfvportal.datapath.linux import bpf_ingress
+from nfvportal.datapath.linux.bpf_code import Code
+from nfvportal.datapath.linux.commands import run_command
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.old_kernel import refuse_new_features
 from tests.support.waiting import wait_until

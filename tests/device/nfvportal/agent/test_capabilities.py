@@ -4,8 +4,8 @@ import os
 import subprocess
 from pathlib import Path
 
-from nfvportal.linux import commands
-from nfvportal.linux.capabilities import CAPABILITIES, kernel_capabilities
+from nfvportal.datapath.linux import commands
+from nfvportal.datapath.linux.capabilities import CAPABILITIES, kernel_capabilities
 from tests import CHECKOUT
 from tests.device.in_namespace import in_namespace
 

@@ -4,7 +4,7 @@ import os
 import resource
 import signal
 
-from nfvportal.linux.descriptors import readable
+from nfvportal.datapath.linux.descriptors import readable
 from tests import CHECKOUT
 from tests.device.in_namespace import in_namespace
 
@@ -24,7 +24,7 @@ def test_a_high_descriptor_is_waited_for_also_across_a_signal() -> None:
 def test_no_code_of_the_agent_uses_select() -> None:
     folders = [
         *CHECKOUT.glob("apps/*/agent"),
-        *(CHECKOUT / "nfvportal" / name for name in ("agent", "linux", "plane", "sdk")),
+        *(CHECKOUT / "nfvportal" / name for name in ("agent", "datapath", "sdk")),
     ]
     files = (file for folder in folders for file in folder.rglob("*.py"))
     assert [file for file in files if "select.select(" in file.read_text()] == []

@@ -7,9 +7,9 @@ import zipfile
 import pytest
 
 from nfvportal.agent.guard import Guard
-from nfvportal.inventory.agent_archive import agent_archive
-from nfvportal.linux.nft_state import table_dormancy
-from nfvportal.linux.nftables import has_table, nft
+from nfvportal.datapath.linux.nft_state import table_dormancy
+from nfvportal.datapath.linux.nftables import has_table, nft
+from nfvportal.portal.fleet.agent_archive import agent_archive
 from tests.device.in_namespace import in_namespace
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until

@@ -17,9 +17,9 @@ from websockets.exceptions import ConnectionClosed
 from nfvportal.agent.portal import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
-from nfvportal.lib import wire
-from nfvportal.linux.commands import ProgramMissingError, find_program, run_command
-from nfvportal.linux.syscalls import inside_network, new_network
+from nfvportal.common import wire
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program, run_command
+from nfvportal.datapath.linux.syscalls import inside_network, new_network
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.web import eventually
 from tests.unit.nfvportal.agent.echo import Echo

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.linux import netlink
-from nfvportal.linux.netlink import (
+from nfvportal.datapath.linux import netlink
+from nfvportal.datapath.linux.netlink import (
     EXISTS,
     GONE,
     TABLE_MAIN,

@@ -10,7 +10,7 @@ import pytest
 
 from apps.wan.formats.pair_spec import GatewayLink
 from nfvportal.agent.probe_socket import SO_TIMESTAMPNS, Arrivals, ProbeSocket
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
 

@@ -9,8 +9,8 @@ from nfvportal.agent import uninstall as uninstalling
 from nfvportal.agent.files import replace_json
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import settings_record, uninstall
-from nfvportal.linux.nftables import nft
-from nfvportal.linux.sysctls import managed_sysctls, read_sysctl
+from nfvportal.datapath.linux.nftables import nft
+from nfvportal.datapath.linux.sysctls import managed_sysctls, read_sysctl
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.tunnel_bed import spec_of
 from tests.support.systemd import running_systemd

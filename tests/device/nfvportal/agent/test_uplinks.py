@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from nfvportal.agent import portal_routes
-from nfvportal.linux import dhcp_leases
-from nfvportal.linux.uplinks import all_uplinks, find_uplink
+from nfvportal.datapath.linux import dhcp_leases
+from nfvportal.datapath.linux.uplinks import all_uplinks, find_uplink
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S
 

@@ -7,11 +7,11 @@ from pathlib import Path
 from random import Random
 from unittest import mock
 
-from nfvportal.linux import nft_listing
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.nftables import nft
-from nfvportal.linux.trace_records import Packet
-from nfvportal.linux.tracer import trace_packet
+from nfvportal.datapath.linux import nft_listing
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.nftables import nft
+from nfvportal.datapath.linux.trace_records import Packet
+from nfvportal.datapath.linux.tracer import trace_packet
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.examples import repetitions
 from tests.support.explained import predicted, really

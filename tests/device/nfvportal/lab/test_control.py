@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
 from nfvportal.lab.topology import load_topology
-from nfvportal.lib.errors import InvalidInputError
 from tests.device.nfvportal.lab.command import lab_command
 from tests.support.waiting import wait_until
 

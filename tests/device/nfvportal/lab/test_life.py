@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.conf.layout import IMPORT_ROOT
+from nfvportal.common.layout import IMPORT_ROOT
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.isolation import EXIT_FORBIDDEN
 from nfvportal.lab.launch import launched_lab, start_lab, wait_until_ready

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.client import LabClient, LabUnavailable
 from nfvportal.lab.topology import load_topology
-from nfvportal.lib.errors import InvalidInputError
 from tests.support.waiting import wait_until
 
 MEASURE = [sys.executable, "-m", "tests.benchmarks.lab_measure"]

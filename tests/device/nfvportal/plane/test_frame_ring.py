@@ -6,12 +6,12 @@ import socket
 
 import pytest
 
-from nfvportal.plane.bundles import Neighbours, frames_of, hello, is_bundle
-from nfvportal.plane.bursts import FREE_BEFORE, Burst, put_frame, send_frames
-from nfvportal.plane.frame_ring import TO_US, RingSocket, frame_copy, give_back, receive
-from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.packet_socket import TAG_TYPE_VALID, TAG_VALID, PacketSocket
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.bundles import Neighbours, frames_of, hello, is_bundle
+from nfvportal.datapath.plane.bursts import FREE_BEFORE, Burst, put_frame, send_frames
+from nfvportal.datapath.plane.frame_ring import TO_US, RingSocket, frame_copy, give_back, receive
+from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.packet_socket import TAG_TYPE_VALID, TAG_VALID, PacketSocket
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.fake_ring import SLOT_COUNT, FakeRing
 from tests.support.waiting import wait_until

@@ -21,7 +21,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from nfvportal.linux.syscalls import CLONE_NEWNET
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET
 from tests.bed.network import SOCKETS, WITH_OWN_SOCKETS
 from tests.bed.processes import run
 from tests.device.wan.agent.tunnel_bed import HEADQUARTERS, spec_of

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from apps.wan.agent.gateway import Gateway
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, unshare
 from tests.device.in_namespace import ip
 from tests.support.waiting import PATIENCE_S
 from tests.unit.wan.agent.specs import Context, own_gateway

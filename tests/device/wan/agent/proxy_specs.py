@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 from unittest.mock import Mock, patch
 
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.unit.wan.agent.specs import GATEWAY, PROXY
 
 # Fast probes, or real-time priority, would leave an emulated CPU no time for the proxy.

@@ -16,7 +16,7 @@ from apps.wan.agent.routing.bgp import NOT_CONNECTED, Bgp
 from apps.wan.agent.routing.bird import MAX_RECEIVED, Bird
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
-from nfvportal.linux import daemons
+from nfvportal.datapath.linux import daemons
 from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.lan_router import LanRouter, needs_bird

@@ -13,8 +13,8 @@ from apps.wan.agent.shared.learned_names import LearnedNames
 from apps.wan.agent.shared.queue_layout import replay_queues
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Netlink
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Netlink
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.host_firewall import run
 from tests.support.waiting import PATIENCE_S, wait_until

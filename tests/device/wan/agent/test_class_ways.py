@@ -10,7 +10,7 @@ from apps.wan.agent.shared.detours import class_detours
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.linux.numbers import DETOUR_RULE
+from nfvportal.datapath.linux.numbers import DETOUR_RULE
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.copied_packets import datagram, numbers, wire
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed

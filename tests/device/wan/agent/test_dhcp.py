@@ -12,8 +12,8 @@ from apps.wan.agent.lan.leases import LeaseFile, parse_leases
 from apps.wan.agent.lan.name_servers import NameServerWatch
 from apps.wan.engine.dhcp_options import check_option
 from apps.wan.formats.lan_spec import Dhcp, Host, LanSpec, Network
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_command
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import run_command
 from tests.device.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S, wait_until
 

@@ -11,10 +11,10 @@ import pytest
 from apps.mptcp.agent.enforcer import EnforcedVerdict, table_text
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.proxy.interception import listens_at
-from nfvportal.inventory.models import Device, Site
-from nfvportal.linux.nftables import nft
-from nfvportal.linux.trace_records import Packet
-from nfvportal.linux.tracer import trace_packet
+from nfvportal.datapath.linux.nftables import nft
+from nfvportal.datapath.linux.trace_records import Packet
+from nfvportal.datapath.linux.tracer import trace_packet
+from nfvportal.portal.inventory.models import Device, Site
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.reserved_load import reservation
 from tests.support.explained import answer_of, answering, explained, predicted, really, subjects

@@ -22,7 +22,7 @@ from apps.wan.engine.diagnosis import Result
 from apps.wan.formats.gateway_spec import GatewaySettings, StandbySpec, parse_pair_spec
 from apps.wan.formats.lan_spec import Dhcp, Forward, LanSpec, Network
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
-from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, unshare
 from tests.device.in_namespace import add_wire, in_namespace
 from tests.device.wan.agent.host_firewall import BRANCH, nft, shell
 from tests.device.wan.agent.tunnel_bed import spec_of

@@ -11,8 +11,8 @@ from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.qos.duplication import PacketDuplication
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.sysctls import IPV4
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.sysctls import IPV4
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.pair_specs import at_headquarters, pair, state_of
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, Context, add_lan, add_wan_wires, changed, leaves_by

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from nfvportal.linux.netfilter import NETLINK_NETFILTER
+from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
 from tests.device.wan.agent.internet_bed import FIBER, HOST, LTE, SERVER, InternetBed
 from tests.device.wan.agent.internet_probes import connects, datagram_source
 from tests.support.systemd import running_systemd
@@ -19,8 +19,8 @@ pytestmark = [
 ]
 OPEN_PORT, CLOSED_PORT, MODEM = 22, 23, "192.168.1.1"
 TRACE = f"""
-from nfvportal.linux.trace_records import Packet
-from nfvportal.linux.tracer import trace_packet
+from nfvportal.datapath.linux.trace_records import Packet
+from nfvportal.datapath.linux.tracer import trace_packet
 trace = trace_packet(Packet(source="{HOST}", destination="{SERVER}", protocol="udp", destination_port=9))
 print(trace.verdict, *sorted({{event.table for event in trace.events if "guard_" in event.table}}))
 """

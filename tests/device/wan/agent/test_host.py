@@ -12,8 +12,8 @@ import pytest
 
 from apps.wan.agent.host import Host
 from apps.wan.engine.multipath_switches import HOST_SWITCHES, SENDER_BYTES
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.syscalls import write_sysctls
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.syscalls import write_sysctls
 from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.mptcp_connection import connected
 from tests.support.waiting import eventually

@@ -13,7 +13,7 @@ from apps.wan.agent.qos.queues import ClassQueues
 from apps.wan.agent.qos.steering import ClassSteering
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
-from nfvportal.linux.sysctls import IPV6, forward_ipv6
+from nfvportal.datapath.linux.sysctls import IPV6, forward_ipv6
 from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.ipv6_routes import KIND, left_by
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from nfvportal.linux.daemons import process_end
+from nfvportal.datapath.linux.daemons import process_end
 from tests.device.wan.agent.internet_bed import (
     FIBER,
     HEADQUARTERS,
@@ -38,7 +38,7 @@ DHCP = {"first": "10.1.3.100", "last": "10.1.3.101", "lease_minutes": 60}
 # Restarts the tracking of each tunnel until a packet of the headquarters comes first, as it may after a boot.
 REVERSE_TUNNELS = f"""
 import time
-from nfvportal.linux.conntrack import connections, forget
+from nfvportal.datapath.linux.conntrack import connections, forget
 for _ in range(400):
     tunnels = [each for each in connections() if {HEADQUARTERS!r} in each.original and each.original.protocol == 17]
     if len(tunnels) == 2 and all(each.original.source == {HEADQUARTERS!r} for each in tunnels):
@@ -379,7 +379,7 @@ PREVIEW = """
 import json, sys
 from apps.wan.agent.zones.preview import LanSpec, Site, ended_connections
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from nfvportal.inputs.records import record
+from nfvportal.common.inputs.records import record
 spec = json.load(open(sys.argv[1]))["wan.gateway"]["spec"]
 before, after = (record(LanSpec)("lan", each) for each in (spec["lan"], json.loads(sys.argv[2])))
 for each in ended_connections(Site(before, [one.spec for one in parse_gateway_spec(spec)]), after).ended:

@@ -11,8 +11,8 @@ import pytest
 from apps.wan.agent.gateway import Gateway
 from apps.wan.formats.gateway_spec import MAX_PAIRS
 from nfvportal.agent.service import OPEN_FILES
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.descriptors import RESERVED_COUNT
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.descriptors import RESERVED_COUNT
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.many_pairs import HEADQUARTERS, ManyPairs, address, failures, states
 from tests.support.waiting import wait_until

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.linux.mptcp import PASSING_ID, MptcpEndpoint, MptcpKernel, _subflow
-from nfvportal.linux.netlink import NetlinkError
+from nfvportal.datapath.linux.mptcp import PASSING_ID, MptcpEndpoint, MptcpKernel, _subflow
+from nfvportal.datapath.linux.netlink import NetlinkError
 from tests.device.in_namespace import add_wire, in_namespace, ip_json
 from tests.device.wan.agent.mptcp_connection import connected
 from tests.support.waiting import wait_until

@@ -19,7 +19,7 @@ from apps.wan.agent.tunnels import wireguard
 from apps.wan.agent.tunnels.interfaces import Tunnels
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.pair_spec import GatewayLink, Tunnel
-from nfvportal.linux.netlink import Link
+from nfvportal.datapath.linux.netlink import Link
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.replay_wires import Wire, frame, two_links
 from tests.support.waiting import wait_until

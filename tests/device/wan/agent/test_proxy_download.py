@@ -14,8 +14,8 @@ from unittest.mock import patch
 import pytest
 
 from apps.wan.agent.proxy import part
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Netlink
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Netlink
 from tests.device.in_namespace import in_namespace
 from tests.device.wan.agent.proxy_specs import BRANCH, HUB, at, without_realtime
 from tests.device.wan.agent.tunnel_bed import elsewhere, inside

@@ -10,10 +10,10 @@ import pytest
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.proxy import part
 from apps.wan.agent.proxy.interception import RULE
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_program
-from nfvportal.linux.nftables import nft
-from nfvportal.linux.syscalls import write_sysctls
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import run_program
+from nfvportal.datapath.linux.nftables import nft
+from nfvportal.datapath.linux.syscalls import write_sysctls
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.many_pairs import ManyPairs
 from tests.device.wan.agent.proxy_specs import BRANCH, HUB_PROXY, PROBE, without_realtime

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from apps.wan.agent import gateway, host
-from nfvportal.linux import kernel_watch
-from nfvportal.linux.kernel_watch import KernelWatch
-from nfvportal.linux.netlink import ROUTE_UNREACHABLE, Route, Rule
-from nfvportal.linux.nftables import NftTable, nft
-from nfvportal.linux.policy_routes import PolicyRoutes, RouteChanges
-from nfvportal.linux.repairs import RepairLog, record_repair
-from nfvportal.linux.sysctls import ensure_sysctl, read_sysctl
+from nfvportal.datapath.linux import kernel_watch
+from nfvportal.datapath.linux.kernel_watch import KernelWatch
+from nfvportal.datapath.linux.netlink import ROUTE_UNREACHABLE, Route, Rule
+from nfvportal.datapath.linux.nftables import NftTable, nft
+from nfvportal.datapath.linux.policy_routes import PolicyRoutes, RouteChanges
+from nfvportal.datapath.linux.repairs import RepairLog, record_repair
+from nfvportal.datapath.linux.sysctls import ensure_sysctl, read_sysctl
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.web import eventually
 from tests.unit.wan.agent.specs import GATEWAY, HOST, Context, add_wan_wires

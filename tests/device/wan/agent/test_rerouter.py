@@ -9,7 +9,7 @@ from apps.wan.agent.links.site_routes import routes_of
 from apps.wan.agent.shared.marks import id_of
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
-from nfvportal.linux.netlink import Netlink
+from nfvportal.datapath.linux.netlink import Netlink
 from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import GATEWAY, add_lan, add_wan_wires, changed, leaves_by
 

@@ -12,7 +12,7 @@ import pytest
 
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.replay_ring import ReplayRing
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.device.wan.agent import two_sites
 from tests.device.wan.agent.host_firewall import run

@@ -15,8 +15,8 @@ from apps.wan.agent.qos.steering import ClassSteering
 from apps.wan.agent.subflows.observer import Subflows
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
-from nfvportal.linux.nftables import nft
-from nfvportal.linux.sysctls import forward_ipv6
+from nfvportal.datapath.linux.nftables import nft
+from nfvportal.datapath.linux.sysctls import forward_ipv6
 from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.ipv6_routes import KIND, left_by
 from tests.support.waiting import PATIENCE_S, wait_until

@@ -10,7 +10,7 @@ import pytest
 
 from apps.wan.agent.proxy import relay as tcp_relay
 from apps.wan.agent.proxy.relay import IPPROTO_MPTCP, Carried, Spare, connect_as, open_socket, read_exactly
-from nfvportal.linux.capabilities import adds_send_buffers
+from nfvportal.datapath.linux.capabilities import adds_send_buffers
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import PATIENCE_S
 

@@ -12,9 +12,9 @@ import pytest
 
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import wireguard
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux import daemons
-from nfvportal.linux.commands import CommandTimeoutError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux import daemons
+from nfvportal.datapath.linux.commands import CommandTimeoutError
 from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.tunnel_bed import (
     HEADQUARTERS,

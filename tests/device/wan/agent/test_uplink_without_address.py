@@ -8,7 +8,7 @@ import pytest
 
 from apps.wan.agent.internet.rules import TABLE, Exits, Networks, branch_rules, headquarters_rules
 from apps.wan.formats.pair_spec import InternetPolicy
-from nfvportal.linux.nftables import NftTable
+from nfvportal.datapath.linux.nftables import NftTable
 from tests.device.in_namespace import add_wire, in_namespace, ip
 
 SITES, BRANCH, HOST, UPLINK, WEB = "10.0.0.0/8", "10.2.0.0/24", "10.2.0.10", "192.168.1.2", "198.51.100.10"

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.gateway import Gateway
-from nfvportal.linux.syscalls import CLONE_NEWNET, unshare
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, unshare
 from tests.device.in_namespace import ip
 from tests.support.waiting import wait_until
 from tests.unit.wan.agent.specs import GATEWAY, Context, changed

@@ -16,7 +16,7 @@ from typing import Any
 
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import wireguard
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.wan.agent.tunnel_bed import NAT, Kept, elsewhere, inside, spec_of
 from tests.support.waiting import wait_until
 from tests.unit.wan.agent.specs import CLASSES, PROXY

@@ -24,9 +24,9 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import TCP, UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_command
-from nfvportal.plane.packet_socket import FRAME_MAX
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX
 from tests.device.chains.agent.foreign_bed import (
     FRAMES,
     OPEN,

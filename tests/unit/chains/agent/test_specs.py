@@ -3,7 +3,7 @@
 import pytest
 
 from apps.chains.formats.device_spec import Stepped, parse_classifier_spec, parse_server_spec
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 CLASSIFIER = {"fabric": "fabric", "ingress": "in", "egress": "out"}
 

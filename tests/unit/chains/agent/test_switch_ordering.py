@@ -8,7 +8,7 @@ import pytest
 from apps.chains.agent.switch.openflow import OpenFlow
 from apps.chains.engine.openflow import messages as of
 from apps.chains.engine.openflow.steering import steering_held
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support import openflow_peer
 from tests.unit.chains.engine.toy_switch import MACS, PORTS, ToySwitch, target
 

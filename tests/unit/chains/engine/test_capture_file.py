@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from apps.chains.engine.packets.capture_file import FRAME_BYTES_MAX, read_pcap, write_pcap
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 @given(st.lists(st.tuples(st.integers(0, 2**32 * 10**6 - 1), st.binary(max_size=80)), max_size=10))

@@ -12,7 +12,7 @@ from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import OPERATORS_MAX, OperatorKind, OperatorTable
 from apps.chains.engine.planning.cost import planning_cost
 from apps.chains.engine.profiles import ActionProfile, Flag
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support.examples import examples
 from tests.unit.chains.engine.analysed_chains import chain_of
 from tests.unit.chains.engine.baselines import full_parallel_root

@@ -9,7 +9,7 @@ from apps.chains.engine.nfs.foreign import FOREIGN, RULESET_BYTES_MAX, foreign_c
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.proof.differential import chain_nfs
 from apps.chains.engine.proof.synthetic_nf import SyntheticNf
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 RULES = "table bridge t { }"
 

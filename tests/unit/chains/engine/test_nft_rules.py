@@ -6,7 +6,7 @@ import pytest
 
 from apps.chains.engine.nfs import nft_rules
 from apps.chains.engine.nfs.nft_rules import FIELDS, counters_of, ruleset_check
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 Row = dict[str, Any]
 TABLE: Row = {"table": {"family": "bridge", "name": "t", "handle": 1}}

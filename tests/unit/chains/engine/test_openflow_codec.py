@@ -40,7 +40,7 @@ from apps.chains.engine.openflow.structs import (
     ToGroup,
     eth_dst,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support.examples import examples
 from tests.support.openflow_peer import decode, encode
 

@@ -23,7 +23,7 @@ from apps.chains.engine.openflow.steering import (
     steering_held,
 )
 from apps.chains.engine.openflow.structs import Actions, Bucket, Output, ToGroup, eth_dst
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support.examples import examples
 from tests.unit.chains.engine.toy_switch import MACS, PORTS, ToySwitch, target
 

@@ -11,7 +11,7 @@ from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.plane.compile import compile_plan
 from apps.chains.engine.plane.operators import operator_table_from_json, operator_table_to_json
 from apps.chains.engine.profiles import ActionProfile
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 WRITER = ActionProfile(writes=frozenset({Field.IP_DST}))
 CHAIN = Chain(

@@ -14,7 +14,7 @@ from apps.chains.engine.hybrid import Infeasible, Parallel, leaves
 from apps.chains.engine.placement.demand import demand_of, kind_of, row_of, structure_of
 from apps.chains.engine.placement.planner import Effort, decompose, place, place_exactly
 from apps.chains.engine.placement.values import Demand, Kind, PlacedNf, Placement, PlacementTask
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support.examples import examples
 from tests.unit.chains.engine.placement_cases import FREE, before_of, operator_task, random_task
 from tests.unit.chains.engine.placement_twin import assert_valid_placement, best_terms

@@ -14,7 +14,7 @@ from apps.chains.engine.planning.cost import cost_us, planning_cost
 from apps.chains.engine.planning.planner import hybridize
 from apps.chains.engine.planning.region_search import search
 from apps.chains.engine.planning.room import cores_of, room_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support.examples import examples
 from tests.unit.chains.engine.analysed_chains import chain_of
 from tests.unit.chains.engine.baselines import full_parallel_root, greedy_segments_root

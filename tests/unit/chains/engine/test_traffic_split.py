@@ -15,7 +15,7 @@ from apps.chains.engine.planning.traffic_split import (
     optimal_split,
     tail_split,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.unit.chains.engine.baselines import proportional_split
 from tests.unit.chains.engine.emulator import departures, draw_arrivals
 

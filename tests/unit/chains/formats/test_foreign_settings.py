@@ -11,7 +11,7 @@ from apps.chains.formats.chain_file import chain_file_read
 from apps.chains.formats.definition import params_parse, settings_check
 from apps.chains.formats.planning import file_plan, random_packets
 from apps.chains.specs import writes_checked
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 FILE = """\
 name: foreign

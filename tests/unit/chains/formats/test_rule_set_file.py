@@ -9,7 +9,7 @@ import zipfile
 import pytest
 
 from apps.chains.formats.rule_set_file import read_rule_set
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 ONE, TWO = (f'alert tcp any any -> any any (msg:"café {sid}"; sid:{sid};)' for sid in (1, 2))
 TEXT = f"# header\n{ONE}\n#{ONE}\n{TWO}\n"

@@ -10,7 +10,7 @@ from apps.chains.engine.placement.values import Placement
 from apps.chains.formats.chain_file import ChainFileError
 from apps.chains.formats.placement_file import PlacementFileError, placement_file_read, placement_task
 from apps.chains.formats.placement_json import before_parse, placement_to_json
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.unit.chains.engine.placement_twin import assert_valid_placement
 from tests.unit.chains.management.command import run
 

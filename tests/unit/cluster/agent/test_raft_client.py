@@ -10,7 +10,7 @@ from apps.cluster.agent.raft.client import MapClient
 from apps.cluster.agent.raft.node import RaftNode
 from apps.cluster.engine.raft.protocol import Settings
 from apps.cluster.engine.replicated_map import Value
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.cluster.agent.raft_bed import KEY, free_names
 from tests.support.waiting import PATIENCE_S
 

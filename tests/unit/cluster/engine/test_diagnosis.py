@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from apps.cluster.engine.diagnosis import KINDS, diagnose, sentence
 from apps.cluster.engine.values import FindingKind, Member, Pair, PathState, Snapshot, Variant
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support.examples import examples
 from tests.unit.cluster.engine.worlds import ETCD, FIVE, K23, STAR, VANILLA, cluster, ring
 

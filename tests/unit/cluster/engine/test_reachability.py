@@ -4,7 +4,7 @@ from itertools import product
 
 from apps.cluster.engine.reachability import INTERVAL_S, PathWatch, PathWord, paths_of
 from apps.cluster.engine.values import PathState
-from nfvportal.lib.probe_exchange import Start
+from nfvportal.common.probe_exchange import Start
 
 UP, DOWN = PathWord(PathState.UP, True), PathWord(PathState.DOWN)
 DEAF = PathWord(PathState.UP, False)

@@ -8,7 +8,7 @@ import pytest
 from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.values import RoutedPort
 from apps.cluster.formats.frr import RULES_MAX, frr_configuration
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.unit.cluster.engine.routes.networks import network
 
 EXPECTED = """\

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from apps.cluster.formats import p4
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 def spec(**member):

@@ -5,7 +5,7 @@ import runpy
 
 import pytest
 
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk import Store, StoreView, VersionConflictError
 from nfvportal.sdk.nf import Packet, Verdict
 from nfvportal.sdk.store.contract import Entry, Update

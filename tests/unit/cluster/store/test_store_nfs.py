@@ -6,7 +6,7 @@ from apps.chains.agent.hosts.packages import stores
 from apps.chains.agent.hosts.packages.store_folders import assign_folders
 from apps.chains.formats.device_spec import NfSpec
 from apps.cluster.models import DeploymentClient
-from apps.cluster.stores import nf_connection
+from apps.cluster.selectors.stores import nf_connection
 from nfvportal.sdk import Store, StoreAccessError
 from nfvportal.sdk.nf import NetworkFunction, Profile, Verdict
 from tests.support.consensus import deployed

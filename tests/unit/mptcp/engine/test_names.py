@@ -12,7 +12,7 @@ from apps.mptcp.engine.evidence import tokens as names_kernel
 from apps.mptcp.engine.evidence.token_table import HardLinks
 from apps.mptcp.engine.evidence.tokens import put
 from apps.mptcp.engine.thresholds import AssociatorConfig
-from nfvportal.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled
 
 pytestmark = pytest.mark.slow
 

@@ -18,8 +18,8 @@ from apps.mptcp.engine.packets.record_batch import (
     text_to_records,
 )
 from apps.mptcp.engine.packets.records import COLUMNS, PacketRecords
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
 
 
 def random_records(count: int, seed: int) -> PacketRecords:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from apps.mptcp.engine.packets.counts import COUNT_KINDS
 from apps.mptcp.engine.packets.ip_and_tcp import FRAME_FIELDS, read_usual_frames
 from apps.mptcp.engine.packets.records import RECORD
-from nfvportal.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled
 from tests.support import mptcp_packets as make
 from tests.support.examples import examples
 from tests.unit.mptcp.engine.decoder_twin import Frame

@@ -8,7 +8,7 @@ from apps.mptcp import engine
 from apps.mptcp.engine.connections.associator import Associator
 from apps.mptcp.engine.packets.capture import CaptureDecoder
 from apps.mptcp.engine.warming import warm_up
-from nfvportal.plane.jit.kernels import Kernel
+from nfvportal.datapath.plane.jit.kernels import Kernel
 from tests.support.mptcp_scene import capture_of, whole
 
 

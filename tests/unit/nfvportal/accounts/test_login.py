@@ -8,8 +8,8 @@ from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
-from nfvportal.accounts.models import LoginAttempt
-from nfvportal.accounts.services import ATTEMPT_WINDOW, MAX_ATTEMPTS, MAX_ATTEMPTS_AT_ALL, login_failed
+from nfvportal.portal.accounts.models import LoginAttempt
+from nfvportal.portal.accounts.services import ATTEMPT_WINDOW, MAX_ATTEMPTS, MAX_ATTEMPTS_AT_ALL, login_failed
 
 pytestmark = pytest.mark.django_db
 DOORS = ("/login/", "/admin/login/")

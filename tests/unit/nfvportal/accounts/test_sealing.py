@@ -4,7 +4,7 @@ import pytest
 from cryptography.fernet import Fernet
 from django.core.exceptions import ImproperlyConfigured
 
-from nfvportal.accounts.sealing import seal, unseal
+from nfvportal.portal.accounts.sealing import seal, unseal
 
 
 def test_sealed_secret_is_unreadable_and_opens_again() -> None:

@@ -19,9 +19,9 @@ from django.core.cache import cache
 from django.db import connection
 from django.test import Client
 
-from nfvportal.accounts.access import Role, role_of
-from nfvportal.accounts.services import api_token_authenticate, api_token_create
-from nfvportal.audit.models import AuditEntry
+from nfvportal.portal.accounts.access import Role, role_of
+from nfvportal.portal.accounts.services import api_token_authenticate, api_token_create
+from nfvportal.portal.audit.models import AuditEntry
 from tests.support.people import session_client
 from tests.support.web import user_make
 

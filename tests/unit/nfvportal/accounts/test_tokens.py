@@ -14,16 +14,16 @@ from django.db import connection
 from django.test import Client
 from django.utils import timezone
 
-from nfvportal.accounts import services
-from nfvportal.accounts.models import ApiToken
-from nfvportal.accounts.services import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts import services
+from nfvportal.portal.accounts.models import ApiToken
+from nfvportal.portal.accounts.services import (
     MAX_TOKEN_DAYS,
     MAX_TOKENS_PER_USER,
     api_token_authenticate,
     api_token_create,
 )
-from nfvportal.audit.models import AuditEntry
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.portal.audit.models import AuditEntry
 from tests.support.people import session_client, token_client
 from tests.support.web import user_make
 
@@ -251,7 +251,7 @@ def test_last_use_is_noted_at_most_once_a_minute(django_assert_num_queries: Any)
 def test_the_portal_s_roles_are_made_by_the_migrations_and_the_highest_counts() -> None:
     from django.contrib.auth.models import Group
 
-    from nfvportal.accounts.access import Role, role_of
+    from nfvportal.portal.accounts.access import Role, role_of
 
     user = user_make("person", "viewer")
     user.groups.add(Group.objects.get(name="admin"))

@@ -7,7 +7,7 @@ from typing import Any
 
 from nfvportal.agent.role import RoleContext
 from nfvportal.agent.roles import ROLES
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 ECHO = {"test.echo": f"{__name__ if __name__ != '__main__' else 'tests.unit.nfvportal.agent.echo'}:Echo"}
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.confinement import Confinement, cgroup, confinement_gaps
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.confinement import Confinement, cgroup, confinement_gaps
 from tests.support.waiting import wait_until
 
 # Each child stays below the limit of a single process. It prints how many of them got their memory and survived.

@@ -5,9 +5,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from nfvportal.linux import commands, daemons
-from nfvportal.linux.commands import CommandError, CommandTimeoutError, ProgramMissingError, run_command
-from nfvportal.linux.realtime import use_realtime
+from nfvportal.datapath.linux import commands, daemons
+from nfvportal.datapath.linux.commands import (
+    CommandError,
+    CommandTimeoutError,
+    ProgramMissingError,
+    run_command,
+)
+from nfvportal.datapath.linux.realtime import use_realtime
 
 
 def test_arguments_and_input_reach_the_program_unchanged():

@@ -23,8 +23,8 @@ from nfvportal.agent.portal import Opened, Portal
 from nfvportal.agent.role_host import Applied, HostedContext, RoleHost
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import AgentOptions
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
 from tests.support.web import eventually
 from tests.unit.nfvportal.agent.echo import ECHO
 

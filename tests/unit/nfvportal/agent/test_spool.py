@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 from nfvportal.agent import spool as module
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.spool import WINDOW, Spool
-from nfvportal.lib.parts import patch_of, patched
-from nfvportal.southbound.clocks import DeviceClock
+from nfvportal.common.parts import patch_of, patched
+from nfvportal.portal.fleet.southbound.clocks import DeviceClock
 
 
 def filled(folder, count, boot_id="first"):

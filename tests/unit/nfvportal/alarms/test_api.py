@@ -11,10 +11,10 @@ from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
-from nfvportal.alarms import services
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import CLOSED_SHOWN
+from nfvportal.portal.alarms import services
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import CLOSED_SHOWN
 from tests.support.alarms import alarm_make
 from tests.support.live import Data, assert_stream_consistent
 from tests.support.people import session_client

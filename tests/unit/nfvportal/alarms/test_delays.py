@@ -2,10 +2,10 @@
 
 import pytest
 
-from nfvportal.alarms.delays import check_delays, with_delays
-from nfvportal.alarms.engine import Memory, judge
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.delays import check_delays, with_delays
+from nfvportal.portal.alarms.engine import Memory, judge
+from nfvportal.portal.alarms.kinds import KINDS
 
 
 @pytest.mark.parametrize(

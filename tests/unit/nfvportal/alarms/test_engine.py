@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.alarms.engine import LATE_S, MAX_MESSAGES, WINDOW_S, Memory, Message, judge, remember
 from nfvportal.plugins import AlarmKind
+from nfvportal.portal.alarms.engine import LATE_S, MAX_MESSAGES, WINDOW_S, Memory, Message, judge, remember
 
 LINK = AlarmKind("A link is down", "warning", opens_after_s=30, closes_after_s=60, page="/")
 STEP_S = 30

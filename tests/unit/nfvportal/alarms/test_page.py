@@ -7,8 +7,8 @@ from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.inventory.models import Site
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.inventory.models import Site
 from tests.support.alarms import alarm_make
 from tests.support.people import session_client
 

@@ -10,13 +10,13 @@ from django.contrib.auth.models import User
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from nfvportal.alarms import services
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.selectors import alarm_list, alarms_snapshot, open_alarms
-from nfvportal.audit.models import AuditEntry
-from nfvportal.events.models import Event
 from nfvportal.plugins import AlarmKind
+from nfvportal.portal.alarms import services
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.selectors import alarm_list, alarms_snapshot, open_alarms
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.models import Event
 
 pytestmark = pytest.mark.django_db(transaction=True)
 START = datetime(2026, 5, 4, 3, 0, tzinfo=UTC)

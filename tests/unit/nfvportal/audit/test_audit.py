@@ -11,8 +11,8 @@ from django.contrib.auth.models import User
 from django.db import DatabaseError, connection, transaction
 from django.test import Client, RequestFactory
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.audit.services import audit_record
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.audit.services import audit_record
 from tests.support.people import session_client, token_client
 
 pytestmark = pytest.mark.django_db
@@ -58,7 +58,7 @@ def test_orm_is_refused_alike() -> None:
 def test_secrets_of_old_entries_go_once_and_the_log_stays_closed() -> None:
     vpn = {"nfs": [{"type": "vpn", "params": {"key": "very secret"}}], "title": "Web"}
     old = AuditEntry.objects.create(actor="ann", action="chains.create", subject="x", after=vpn)
-    migration = import_module("nfvportal.audit.migrations.0003_no_secrets_in_old_entries")
+    migration = import_module("nfvportal.portal.audit.migrations.0003_no_secrets_in_old_entries")
     with connection.schema_editor() as editor:
         migration.secrets_remove(apps, editor)
     after = AuditEntry.objects.get().after

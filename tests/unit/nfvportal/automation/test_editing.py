@@ -5,10 +5,10 @@ import re
 import pytest
 import yaml
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.automation.models import Rule
-from nfvportal.automation.services import rules_seed
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.automation.models import Rule
+from nfvportal.portal.automation.services import rules_seed
 from tests import CHECKOUT
 from tests.support.automation import RULE, deliver, publish, rule_make
 from tests.support.configuration import apply, assert_no_change, exported, rejected

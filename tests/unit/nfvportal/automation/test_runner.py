@@ -10,20 +10,20 @@ from django.utils import timezone
 
 from apps.chains.services import holds
 from apps.chains.services.holds import hold_reasons
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.models import AuditEntry
-from nfvportal.automation.arguments import filled_arguments
-from nfvportal.automation.conditions import are_met
-from nfvportal.automation.dry_run import dry_run
-from nfvportal.automation.models import Match
-from nfvportal.automation.services import rule_delete
-from nfvportal.automation.tasks import process_event, undo
-from nfvportal.events.models import Event
-from nfvportal.interfaces.models import ActionRun
-from nfvportal.inventory.models import Site
 from nfvportal.plugins.registry import registry
 from nfvportal.plugins.schema import Field
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.automation.arguments import filled_arguments
+from nfvportal.portal.automation.conditions import are_met
+from nfvportal.portal.automation.dry_run import dry_run
+from nfvportal.portal.automation.models import Match
+from nfvportal.portal.automation.services import rule_delete
+from nfvportal.portal.automation.tasks import process_event, undo
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.models import ActionRun
+from nfvportal.portal.inventory.models import Site
 from tests.support.automation import deliver, publish, rule_make
 from tests.support.interfaces import act
 from tests.support.web import user_make

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from nfvportal.automation.models import Rule
-from nfvportal.config.services import config_export
 from nfvportal.plugins import Action, Field
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.automation.models import Rule
+from nfvportal.portal.config.services import config_export
 from tests.support.automation import RULE, publish
 from tests.support.configuration import apply, assert_no_change, exported, rejected
 from tests.support.people import session_client, token_client

@@ -5,10 +5,10 @@ import json
 import pytest
 from django.utils import timezone
 
-from nfvportal.automation import tasks
-from nfvportal.automation.models import Match
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import Device
+from nfvportal.portal.automation import tasks
+from nfvportal.portal.automation.models import Match
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import Device
 from tests.support.automation import agent_reports, deliver, shipped_rule_enable
 from tests.support.devices import desired_spec
 from tests.support.interfaces import query, undo

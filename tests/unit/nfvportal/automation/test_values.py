@@ -5,18 +5,18 @@ from pathlib import Path
 import pytest
 
 from apps.chains.services.holds import hold_reasons
-from nfvportal.alarms.models import Alarm
-from nfvportal.automation.decisions import action_input, match_of
-from nfvportal.automation.models import Match, Rule
-from nfvportal.automation.services import rule_save
-from nfvportal.automation.tasks import check_rules
-from nfvportal.config.bundle import bundle_read
-from nfvportal.config.section import SystemActor
-from nfvportal.config.services import config_apply, config_diff
-from nfvportal.events.models import Event
-from nfvportal.events.words import event_sentence
-from nfvportal.interfaces.models import ActionRun
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.automation.decisions import action_input, match_of
+from nfvportal.portal.automation.models import Match, Rule
+from nfvportal.portal.automation.services import rule_save
+from nfvportal.portal.automation.tasks import check_rules
+from nfvportal.portal.config.bundle import bundle_read
+from nfvportal.portal.config.section import SystemActor
+from nfvportal.portal.config.services import config_apply, config_diff
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.words import event_sentence
+from nfvportal.portal.interfaces.models import ActionRun
 from tests.support.automation import RULE, deliver, publish, rule_make
 from tests.support.configuration import apply, assert_no_change, exported, rejected
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from nfvportal.bench.rows import Row, format_table
+from nfvportal.server.bench.rows import Row, format_table
 
 
 @pytest.mark.parametrize(

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from nfvportal.bench.results import result_read, result_write
-from nfvportal.bench.rows import BenchOptions
-from nfvportal.bench.steal import processors_awake, processors_may_halt
-from nfvportal.bench.suites import SUITES, suite_run
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.server.bench.results import result_read, result_write
+from nfvportal.server.bench.rows import BenchOptions
+from nfvportal.server.bench.steal import processors_awake, processors_may_halt
+from nfvportal.server.bench.suites import SUITES, suite_run
 from tests.support.waiting import wait_until
 
 

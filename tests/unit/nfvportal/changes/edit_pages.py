@@ -1,6 +1,6 @@
 """Pages and users for the tests of changes."""
 
-from nfvportal.config.models import ChangeSet
+from nfvportal.portal.config.models import ChangeSet
 from tests.support.configuration import apply
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client

@@ -11,12 +11,12 @@ from apps.chains.selectors import overlaps_of
 from apps.chains.services.setting_alarms import settings_check
 from apps.wan.models.lan import LanNetwork
 from nfvportal.agent.ports import RoutedPort
-from nfvportal.alarms.models import Alarm
-from nfvportal.config.renumbering import Renumbering
-from nfvportal.config.section import object_url
-from nfvportal.config.services import config_apply
-from nfvportal.inventory.models import Device
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.config.renumbering import Renumbering
+from nfvportal.portal.config.section import object_url
+from nfvportal.portal.config.services import config_apply
+from nfvportal.portal.inventory.models import Device
 from tests.support.chains import deployed, plan_of, runnable
 from tests.support.configuration import apply, exported, rejected
 from tests.support.devices import desired_spec

@@ -8,16 +8,16 @@ from django.contrib.auth.models import User
 from django.urls import resolve
 
 from apps.wan.models.lan import LanNetwork
-from nfvportal.changes.edits import edits_apply, row_by_key
-from nfvportal.config.engine import sections_for
-from nfvportal.config.entries import key_of, stored_data
-from nfvportal.config.masks import snapshot
-from nfvportal.config.models import ChangeRecord, ChangeSet
-from nfvportal.config.outcome import ConfigError
-from nfvportal.config.section import Edit, object_url, section_named
-from nfvportal.config.services import config_export
-from nfvportal.inventory.seeds import seed_demo
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.config.changes.edits import edits_apply, row_by_key
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.entries import key_of, stored_data
+from nfvportal.portal.config.masks import snapshot
+from nfvportal.portal.config.models import ChangeRecord, ChangeSet
+from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.section import Edit, object_url, section_named
+from nfvportal.portal.config.services import config_export
+from nfvportal.portal.inventory.seeds import seed_demo
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client

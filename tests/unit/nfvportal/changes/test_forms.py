@@ -10,11 +10,11 @@ from django.test import Client
 
 from apps.wan.models import SitePair
 from apps.wan.models.lan import LanNetwork
-from nfvportal.changes import edits
-from nfvportal.config.models import ChangeSet
-from nfvportal.config.section import object_url
-from nfvportal.config.services import config_export
-from nfvportal.inventory.models import Link
+from nfvportal.portal.config.changes import edits
+from nfvportal.portal.config.models import ChangeSet
+from nfvportal.portal.config.section import object_url
+from nfvportal.portal.config.services import config_export
+from nfvportal.portal.inventory.models import Link
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
 from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page

@@ -5,17 +5,17 @@ from django.contrib.auth.models import User
 from django.db.models import F
 
 from apps.wan.models import SitePair
-from nfvportal.changes import revert
-from nfvportal.changes.tasks import settle
-from nfvportal.config.models import ChangeSet
-from nfvportal.config.services import config_diff, config_export
-from nfvportal.interfaces.contract import Caller
-from nfvportal.interfaces.services import action_run
-from nfvportal.inventory.desired_states import devices_reconcile
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.inventory.site_removal import site_remove
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
+from nfvportal.portal.config.changes import revert
+from nfvportal.portal.config.changes.tasks import settle
+from nfvportal.portal.config.models import ChangeSet
+from nfvportal.portal.config.services import config_diff, config_export
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.services import action_run
+from nfvportal.portal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.inventory.site_removal import site_remove
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.configuration import apply
 from tests.unit.nfvportal.changes.edit_pages import revert_page
 from tests.unit.wan.shop_lan import CAMERA, add, change, device, state_report

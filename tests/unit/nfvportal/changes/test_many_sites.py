@@ -6,16 +6,16 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from django.db.models import F
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.changes import bulk, rollout
-from nfvportal.config.models import ChangeSet
-from nfvportal.inventory.desired_states import devices_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Site
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib import wire
-from nfvportal.notices.models import Silence
-from nfvportal.notices.recurrence import occurrences
+from nfvportal.common import wire
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.config.changes import bulk, rollout
+from nfvportal.portal.config.models import ChangeSet
+from nfvportal.portal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Site
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
+from nfvportal.portal.notices.models import Silence
+from nfvportal.portal.notices.recurrence import occurrences
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
 from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page

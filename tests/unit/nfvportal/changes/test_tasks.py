@@ -5,10 +5,10 @@ from django.test import Client
 
 from apps.wan.models import Standby, TunnelEnd, WanLink
 from apps.wan.specs.gateway import gateway_spec
-from nfvportal.config.section import object_url
-from nfvportal.config.services import config_export
-from nfvportal.inventory.models import Link
-from nfvportal.inventory.services import device_authenticate, device_token_rotate
+from nfvportal.portal.config.section import object_url
+from nfvportal.portal.config.services import config_export
+from nfvportal.portal.inventory.models import Link
+from nfvportal.portal.inventory.services import device_authenticate, device_token_rotate
 from tests.support.configuration import apply
 from tests.support.form_pages import FormPage
 from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page

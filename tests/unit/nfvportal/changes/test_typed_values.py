@@ -5,9 +5,9 @@ from rest_framework import serializers
 
 from apps.slices.formats.request import request_parse, single_matches
 from apps.wan.engine.reservation_spec import parse_matches
-from nfvportal.config.services import config_diff
-from nfvportal.inventory.models import Device
-from nfvportal.rest.strict import StrictSerializer
+from nfvportal.portal.config.services import config_diff
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.rest.strict import StrictSerializer
 from tests.unit.wan.shop_lan import CAMERA, GUESTS, add, lan_of
 
 OBJECTS = {

@@ -2,10 +2,10 @@
 
 import pytest
 
-from nfvportal.config.bundle import bundle_read
-from nfvportal.config.outcome import ConfigError
-from nfvportal.config.render import document_yaml
-from nfvportal.config.services import config_apply, config_export
+from nfvportal.portal.config.bundle import bundle_read
+from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.render import document_yaml
+from nfvportal.portal.config.services import config_apply, config_export
 from tests import CHECKOUT
 
 EXAMPLES = CHECKOUT / "examples" / "config"

@@ -6,14 +6,14 @@ import pytest
 from django.db import connection, transaction
 from django.test.utils import CaptureQueriesContext
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.config.bundle import bundle_read
-from nfvportal.config.outcome import ConfigError
-from nfvportal.config.services import config_apply, config_diff, config_export, config_lock
-from nfvportal.inventory.models import Device, DeviceMark, Interface, Link, Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.notices.models import Silence
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.config.bundle import bundle_read
+from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.services import config_apply, config_diff, config_export, config_lock
+from nfvportal.portal.inventory.models import Device, DeviceMark, Interface, Link, Site
+from nfvportal.portal.notices.models import Silence
 from tests.unit.nfvportal.config.documents import NETWORK, apply, branches, changed, errors, exported
 
 pytestmark = pytest.mark.django_db

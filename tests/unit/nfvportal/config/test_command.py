@@ -10,10 +10,10 @@ from django.core.management import CommandError, call_command
 from django.db import transaction
 from jsonschema import Draft202012Validator
 
-from nfvportal.inputs.documents import read_document
-from nfvportal.inventory.models import Site
-from nfvportal.notices.models import Recipient
+from nfvportal.common.inputs.documents import read_document
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Recipient
 from tests import CHECKOUT
 from tests.unit.nfvportal.config.documents import EXAMPLES, MAIL, NETWORK
 

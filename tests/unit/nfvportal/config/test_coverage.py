@@ -7,9 +7,9 @@ from django.test import RequestFactory
 from django.urls import URLResolver, get_resolver
 from rest_framework.request import Request
 
-from nfvportal.config.engine import sections_for
-from nfvportal.config.section import SystemActor
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.section import SystemActor
 
 
 def admin_models():

@@ -2,9 +2,9 @@
 
 import pytest
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.config.render import outcome_text
-from nfvportal.notices.models import Recipient
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.config.render import outcome_text
+from nfvportal.portal.notices.models import Recipient
 from tests.unit.nfvportal.config.documents import MAIL, PASSWORD, apply, errors, exported
 
 pytestmark = pytest.mark.django_db

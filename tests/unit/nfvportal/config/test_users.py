@@ -4,9 +4,9 @@ import pytest
 from allauth.socialaccount.models import SocialAccount
 from django.contrib.auth.models import User
 
-from nfvportal.accounts.access import Role, role_of, sites_of
-from nfvportal.accounts.services import user_for_token
-from nfvportal.inventory.models import Site
+from nfvportal.portal.accounts.access import Role, role_of, sites_of
+from nfvportal.portal.accounts.services import user_for_token
+from nfvportal.portal.inventory.models import Site
 from tests.support.people import token_make
 from tests.support.web import user_make
 from tests.unit.nfvportal.config.documents import apply, changed, errors, exported

@@ -7,12 +7,12 @@ from django.contrib.auth.models import User
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.db import connection
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.config.models import ConfigRun
-from nfvportal.inventory.models import Site
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.notices.models import Recipient
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.config.models import ConfigRun
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
+from nfvportal.portal.notices.models import Recipient
 from tests.support.people import session_client, token_client
 from tests.unit.nfvportal.config.documents import MAIL, NETWORK, PASSWORD, apply, exported
 

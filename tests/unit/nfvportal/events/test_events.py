@@ -12,10 +12,10 @@ from django.utils import timezone
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.events import services
-from nfvportal.events.models import Event
-from nfvportal.events.selectors import SNAPSHOT_EVENTS, event_data, event_list, events_snapshot
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.events import services
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.selectors import SNAPSHOT_EVENTS, event_data, event_list, events_snapshot
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 from django.contrib.auth.models import User
 
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.inventory import agent_messages
-from nfvportal.inventory.models import Device, Site
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.numbers import PROTECTION_TABLES
-from nfvportal.linux.trace_records import Packet, Trace, TraceEvent
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.numbers import PROTECTION_TABLES
+from nfvportal.datapath.linux.trace_records import Packet, Trace, TraceEvent
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.inventory import agent_messages
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.explained import answer_of, answering, explained
 from tests.support.interfaces import query
 from tests.support.people import session_client, token_client

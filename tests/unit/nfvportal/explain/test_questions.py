@@ -6,10 +6,10 @@ from dataclasses import asdict
 
 import pytest
 
-from nfvportal.inventory.agent_messages import NoAnswerError, Question
-from nfvportal.lib import wire
-from nfvportal.linux.trace_records import Packet
-from nfvportal.southbound.session import DeliverAnswer, Ignore, Send
+from nfvportal.common import wire
+from nfvportal.datapath.linux.trace_records import Packet
+from nfvportal.portal.fleet.southbound.session import DeliverAnswer, Ignore, Send
+from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
 from tests.support.web import in_database
 from tests.unit.nfvportal.agent.echo import Echo
 from tests.unit.nfvportal.southbound.open_session import _open

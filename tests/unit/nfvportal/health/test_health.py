@@ -10,22 +10,22 @@ from django.db import OperationalError, connections
 from django.test import Client, RequestFactory
 from django.utils import timezone
 
-from nfvportal.health import heartbeats, selectors, shared_metrics
-from nfvportal.health.heartbeats import heartbeat_ages_s, heartbeat_write, valkey
-from nfvportal.health.selectors import STALE_S, part_health, readiness
-from nfvportal.health.tasks import (
+from nfvportal.plugins.queues import QUEUES
+from nfvportal.plugins.registry import registry
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.runtime.health import heartbeats, selectors, shared_metrics
+from nfvportal.portal.runtime.health.heartbeats import heartbeat_ages_s, heartbeat_write, valkey
+from nfvportal.portal.runtime.health.selectors import STALE_S, part_health, readiness
+from nfvportal.portal.runtime.health.tasks import (
     heartbeat_control,
     heartbeat_engine,
     heartbeat_jobs,
     heartbeat_notices,
     heartbeat_telemetry,
 )
-from nfvportal.health.views import failed
-from nfvportal.inventory.models import Device, Site
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.plugins.registry import registry
-from nfvportal.rest import outages as room
-from nfvportal.workers.queues import QUEUES
+from nfvportal.portal.runtime.health.views import failed
+from nfvportal.portal.web.rest import outages as room
 from tests.support.people import session_client, token_client
 from tests.support.waiting import PATIENCE_S
 

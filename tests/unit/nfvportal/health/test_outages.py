@@ -7,7 +7,7 @@ from django.db import DatabaseError, connection
 from django.db.utils import ConnectionHandler
 from django.utils.connection import ConnectionProxy
 
-from nfvportal.health import outages
+from nfvportal.portal.runtime.health import outages
 
 
 @pytest.mark.django_db(transaction=True)

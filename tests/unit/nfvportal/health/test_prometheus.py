@@ -11,15 +11,15 @@ from django.utils import timezone
 from prometheus_client import generate_latest
 
 from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
-from nfvportal.health.metrics import network_families, network_metrics
-from nfvportal.inventory.models import Link
+from nfvportal.portal.inventory.models import Link
+from nfvportal.portal.runtime.health.metrics import network_families, network_metrics
 from tests import CHECKOUT
 from tests.support.alarms import alarm_make
 from tests.support.people import token_client
 
 pytestmark = pytest.mark.slow
 
-RULES = CHECKOUT / "nfvportal/health/prometheus_rules.yml"
+RULES = CHECKOUT / "nfvportal/portal/runtime/health/prometheus_rules.yml"
 TESTS = Path(__file__).with_name("prometheus_rules_test.yml")
 
 

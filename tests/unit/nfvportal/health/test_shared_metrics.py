@@ -4,9 +4,9 @@ import pytest
 import redis
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, generate_latest
 
-from nfvportal.health import shared_metrics
-from nfvportal.health.heartbeats import valkey
-from nfvportal.health.shared_metrics import Pusher, SharedCollector
+from nfvportal.portal.runtime.health import shared_metrics
+from nfvportal.portal.runtime.health.heartbeats import valkey
+from nfvportal.portal.runtime.health.shared_metrics import Pusher, SharedCollector
 
 
 @pytest.fixture(autouse=True)

@@ -15,9 +15,9 @@ import zstandard
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from nfvportal.inputs.captures import open_capture
-from nfvportal.inputs.compression import DamagedStreamError
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.captures import open_capture
+from nfvportal.common.inputs.compression import DamagedStreamError
 from tests.support.examples import examples
 
 COMPRESSORS = {

@@ -8,11 +8,11 @@ from apps.mptcp.agent.sensor import parse_sensor_spec
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.formats.host_settings import host_settings
 from apps.wan.formats.pair_spec import Tunnel
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inputs.records import read_record
-from nfvportal.inventory.models import Device, Interface, Site
-from nfvportal.inventory.services import entity_save
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.common.inputs.records import read_record
+from nfvportal.portal.inventory.models import Device, Interface, Site
+from nfvportal.portal.inventory.services import entity_save
 
 READERS = [
     lambda name: parse_attachment({"fabric": "fabric", "mode": "routed", "ingress": name, "egress": "wan0"}),

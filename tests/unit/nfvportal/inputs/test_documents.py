@@ -8,7 +8,7 @@ import yaml
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
 
-from nfvportal.inputs.documents import DocumentError, read_document, write_document
+from nfvportal.common.inputs.documents import DocumentError, read_document, write_document
 from tests.support.examples import examples
 
 YAML = """\

@@ -11,10 +11,10 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from nfvportal.inputs.table_writer import write_csv, write_excel_csv, write_xlsx
-from nfvportal.inputs.tables import MAX_ROWS, MAX_TABLE_BYTES, read_table, table_content
-from nfvportal.inputs.workbooks import MAX_UNPACKED_BYTES
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.table_writer import write_csv, write_excel_csv, write_xlsx
+from nfvportal.common.inputs.tables import MAX_ROWS, MAX_TABLE_BYTES, read_table, table_content
+from nfvportal.common.inputs.workbooks import MAX_UNPACKED_BYTES
 from tests.support.examples import examples
 from tests.support.workbooks import workbook
 

@@ -4,8 +4,8 @@ import gzip
 
 import pytest
 
-from nfvportal.inputs.text import decode, read_text
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import decode, read_text
 
 TEXT = "name,title\r\nms,Münster Süd – 5 €\r\n"
 

@@ -5,9 +5,9 @@ import io
 import pytest
 from django import forms
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.pages.json_field import StrictJSONField
-from nfvportal.rest.parsers import BoundedJSONParser
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.web.pages.json_field import StrictJSONField
+from nfvportal.portal.web.rest.parsers import BoundedJSONParser
 
 DUPLICATE = '{"a": {"b": 1,\n"b": 2}}'
 

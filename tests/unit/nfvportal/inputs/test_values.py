@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from nfvportal.inputs import values
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs import values
 from tests.support.examples import examples
 
 seeded = settings(max_examples=examples(300), derandomize=True, deadline=None)

@@ -9,14 +9,14 @@ from django.db import transaction
 from jsonschema import Draft202012Validator
 
 from apps.chains.services.holds import hold_reasons
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.events.cursor import events_after
-from nfvportal.events.models import Event
-from nfvportal.interfaces.models import ActionRun
-from nfvportal.inventory.models import Site
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
 from nfvportal.plugins.schema import json_schema
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.events.cursor import events_after
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.interfaces.models import ActionRun
+from nfvportal.portal.inventory.models import Site
 from tests.support.automation import publish
 from tests.support.interfaces import act
 from tests.support.people import token_client

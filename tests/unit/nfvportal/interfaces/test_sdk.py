@@ -9,8 +9,8 @@ import pytest
 
 from apps.chains.services.holds import hold_reasons
 from nfvportal import sdk
-from nfvportal.conf.layout import IMPORT_ROOT
-from nfvportal.jobs.models import Job
+from nfvportal.common.layout import IMPORT_ROOT
+from nfvportal.portal.jobs.models import Job
 from tests.support.automation import publish
 from tests.support.people import token_make
 from tests.support.web import in_database, user_make, web_serve

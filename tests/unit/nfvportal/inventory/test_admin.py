@@ -11,12 +11,12 @@ from django.utils.html import escape
 
 from apps.cluster.models import Cluster, ClusterMember
 from apps.wan.models import MapEpoch, SitePair
-from nfvportal.audit.models import AuditEntry
-from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Link, Site
-from nfvportal.inventory.services import device_authenticate
-from nfvportal.jobs.models import Job
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Link, Site
+from nfvportal.portal.inventory.services import device_authenticate
+from nfvportal.portal.jobs.models import Job
 from tests.support.demo import failed_event, failover_make
 from tests.support.people import session_client
 

@@ -7,9 +7,9 @@ import pytest
 from django.test import Client
 
 from apps.wan.models import SitePair
-from nfvportal.inventory.desired_states import desired_state_applied, device_reconcile
-from nfvportal.inventory.models import Device, DeviceMark, Link, Site
-from nfvportal.inventory.services import device_authenticate
+from nfvportal.portal.inventory.desired_states import desired_state_applied, device_reconcile
+from nfvportal.portal.inventory.models import Device, DeviceMark, Link, Site
+from nfvportal.portal.inventory.services import device_authenticate
 from tests.support.people import token_client
 
 pytestmark = pytest.mark.django_db

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from django.db import connection, transaction
 
-from nfvportal.inventory.csv_exchange import table_import
-from nfvportal.inventory.models import Device, Site
-from nfvportal.inventory.services import device_authenticate, device_token_rotate, entity_save
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.services import device_authenticate, device_token_rotate, entity_save
+from nfvportal.portal.inventory.tables.csv_exchange import table_import
 from tests.support.people import token_client
 from tests.support.waiting import wait_until
 

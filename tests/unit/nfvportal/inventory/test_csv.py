@@ -9,17 +9,17 @@ from django.db import transaction
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.csv_exchange import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.tables.csv_exchange import (
     MAX_ERRORS,
     table_import,
     table_read,
     table_to_csv,
 )
-from nfvportal.inventory.models import Device, Site
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.examples import examples
 from tests.support.people import session_client, token_client
 

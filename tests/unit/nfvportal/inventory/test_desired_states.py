@@ -8,10 +8,14 @@ from typing import Any
 import pytest
 from django.db import connection, transaction
 
-from nfvportal.desired import SPECS
-from nfvportal.inventory import desired_states
-from nfvportal.inventory.answers import answers_of
-from nfvportal.inventory.desired_states import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.plugins import AgentRole
+from nfvportal.portal.fleet.sessions import devices_online
+from nfvportal.portal.fleet.southbound.session import GoOnline
+from nfvportal.portal.inventory import desired_states
+from nfvportal.portal.inventory.answers import answers_of
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.desired_states import (
     desired_frames,
     desired_state_applied,
     device_reconcile,
@@ -19,12 +23,8 @@ from nfvportal.inventory.desired_states import (
     devices_reconcile,
     marked_reconcile,
 )
-from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Site
-from nfvportal.inventory.services import entity_delete, entity_save
-from nfvportal.inventory.sessions import devices_online
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plugins import AgentRole
-from nfvportal.southbound.session import GoOnline
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, Site
+from nfvportal.portal.inventory.services import entity_delete, entity_save
 from tests.support.examples import examples
 
 pytestmark = pytest.mark.django_db

@@ -9,16 +9,16 @@ from django.test import Client
 from django.utils import timezone
 
 from apps.wan.models import SitePair
-from nfvportal.desired import spec_summary
-from nfvportal.inventory.desired_states import (
+from nfvportal.portal.fleet.device_status import device_lines
+from nfvportal.portal.inventory.desired import spec_summary
+from nfvportal.portal.inventory.desired_states import (
     desired_state_applied,
     device_reconcile,
     devices_reconcile,
     marked_reconcile,
 )
-from nfvportal.inventory.device_status import device_lines
-from nfvportal.inventory.enrolment import enrolment_find
-from nfvportal.inventory.models import DesiredState, Device, Interface, Link, Site
+from nfvportal.portal.inventory.enrolment import enrolment_find
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link, Site
 from tests.support.demo import pairs_make
 from tests.support.people import session_client
 from tests.support.tables import tables_analyze

@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 from django.db import connection, transaction
 
-from nfvportal.inventory.models import Device, Site
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.configuration import apply
 
 

@@ -10,18 +10,18 @@ from django.test import Client
 from django.utils import timezone
 
 from nfvportal.agent.roles import ROLES
-from nfvportal.desired import SPECS
-from nfvportal.inventory.agent_archive import agent_archive
-from nfvportal.inventory.enrolment import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.fleet.agent_archive import agent_archive
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.enrolment import (
     ReportedInterface,
     device_enrol,
     enrolment_find,
     enrolment_open,
     join_line,
 )
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.inventory.services import device_authenticate
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.services import device_authenticate
 from tests.support.people import session_client
 
 # These read packets of others, or belong to the lab: they need more packages.

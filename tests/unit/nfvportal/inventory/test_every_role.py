@@ -24,11 +24,11 @@ from apps.mptcp.services.verdicts import VerdictRefusedError, verdict_create, ve
 from apps.wan.models import SitePair
 from apps.wan.services.maps import map_set
 from apps.wan.services.pairs import Subnet, pair_delete, pair_save
-from nfvportal.desired import SPECS
-from nfvportal.inventory.desired_states import device_reconcile, devices_reconcile, marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Interface, Link, Site
-from nfvportal.inventory.services import entity_delete, entity_save
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.desired_states import device_reconcile, devices_reconcile, marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link, Site
+from nfvportal.portal.inventory.services import entity_delete, entity_save
 from tests.support.chains import fabric_make, plan_of, runnable
 from tests.support.examples import examples
 from tests.support.mptcp_rows import connections_make, gateway_make

@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from nfvportal.inventory.kernel_needs import ACCEPTED, kernel_report
-from nfvportal.inventory.models import Device, Site
 from nfvportal.plugins import AppManifest, KernelNeed
 from nfvportal.plugins.discovery import AppError
 from nfvportal.plugins.registry import Registry
+from nfvportal.portal.inventory.kernel_needs import ACCEPTED, kernel_report
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.people import session_client
 
 LACKS = {"nftables": False, "tc_bpf": False, "wireguard": False, "mptcp": False, "htb": True}

@@ -12,16 +12,16 @@ from apps.chains.models import HopLatest, LatencySample
 from apps.chains.seeds import catalogue_seed
 from apps.cluster.models import Cluster, Protection
 from apps.wan.models import LinkLatest, Standby, WanLink
-from nfvportal.audit.models import AuditEntry
 from nfvportal.celery import app
-from nfvportal.events.models import Event
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import Device, Site
-from nfvportal.inventory.ownership import owned_rows
-from nfvportal.inventory.samples import samples_ingest
-from nfvportal.inventory.sessions import Delivery, agent_events_store
 from nfvportal.plugins import AppManifest, EventType
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.ownership import owned_rows
+from nfvportal.portal.fleet.samples import samples_ingest
+from nfvportal.portal.fleet.sessions import Delivery, agent_events_store
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.automation import agent_reports, deliver, shipped_rule_enable
 from tests.support.chains import classifier_columns, deployed, fabric_make, runnable, server_columns
 from tests.unit.wan.link_reports import _say

@@ -7,14 +7,14 @@ import pytest
 from django.core.cache import cache
 from django.utils import timezone
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.health.shared_metrics import metrics_push
-from nfvportal.inventory import portal_alarms, summaries
-from nfvportal.inventory.batching import BusyError
-from nfvportal.inventory.models import QueuedSummary
-from nfvportal.inventory.samples import DROPPED
-from nfvportal.inventory.sessions import Delivery
-from nfvportal.inventory.tasks import check_portal
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.fleet import portal_alarms, summaries
+from nfvportal.portal.fleet.batching import BusyError
+from nfvportal.portal.fleet.samples import DROPPED
+from nfvportal.portal.fleet.sessions import Delivery
+from nfvportal.portal.fleet.tasks import check_portal
+from nfvportal.portal.inventory.models import QueuedSummary
+from nfvportal.portal.runtime.health.shared_metrics import metrics_push
 
 pytestmark = pytest.mark.django_db
 

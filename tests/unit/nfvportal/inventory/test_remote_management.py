@@ -7,15 +7,15 @@ import pytest
 from django.core.cache import cache
 from django.utils import timezone
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.desired_states import desired_state_applied
-from nfvportal.inventory.device_alarms import RUNNING_SINCE
-from nfvportal.inventory.enrolment import device_enrol, enrolment_open
-from nfvportal.inventory.models import DesiredState, Device, DeviceMark, Site
-from nfvportal.inventory.reported_interfaces import interfaces_report
-from nfvportal.inventory.services import fields_save
-from nfvportal.inventory.tasks import sweep_offline
-from nfvportal.lib import wire
+from nfvportal.common import wire
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.fleet.device_alarms import RUNNING_SINCE
+from nfvportal.portal.fleet.reported_interfaces import interfaces_report
+from nfvportal.portal.fleet.tasks import sweep_offline
+from nfvportal.portal.inventory.desired_states import desired_state_applied
+from nfvportal.portal.inventory.enrolment import device_enrol, enrolment_open
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, Site
+from nfvportal.portal.inventory.services import fields_save
 from tests.support.people import session_client
 
 ROLE = "wan.gateway"

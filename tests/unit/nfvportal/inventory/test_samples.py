@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from nfvportal.celery import app
-from nfvportal.health.heartbeats import waiting_counts
-from nfvportal.inventory import samples
-from nfvportal.inventory.samples import Outlet, samples_ingest
+from nfvportal.portal.fleet import samples
+from nfvportal.portal.fleet.samples import Outlet, samples_ingest
+from nfvportal.portal.runtime.health.heartbeats import waiting_counts
 
 COLUMNS = {"at_s": [1.0]}
 

@@ -6,17 +6,17 @@ from typing import Any
 import pytest
 from django.db import connection
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory import services
-from nfvportal.inventory.models import DesiredState, Device, FormerDevice, Interface, Link, Site
-from nfvportal.inventory.selectors import device_list
-from nfvportal.inventory.services import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory import services
+from nfvportal.portal.inventory.models import DesiredState, Device, FormerDevice, Interface, Link, Site
+from nfvportal.portal.inventory.selectors import device_list
+from nfvportal.portal.inventory.services import (
     device_authenticate,
     device_token_rotate,
     entity_delete,
     entity_save,
 )
-from nfvportal.lib.errors import InvalidInputError
 from tests.support.people import session_client
 
 pytestmark = pytest.mark.django_db

@@ -15,18 +15,18 @@ from apps.mptcp.models import Collector, Connection, Sensor, Verdict
 from apps.slices.models import Slice
 from apps.slices.services.assurance import slices_assure
 from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, Standby
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.models import AuditEntry
-from nfvportal.desired import SPECS
-from nfvportal.inventory import site_removal
-from nfvportal.inventory.desired_states import device_reconcile, devices_reconcile, marked_reconcile
-from nfvportal.inventory.models import Device, Interface, Site
-from nfvportal.inventory.services import device_token_rotate, entity_delete
-from nfvportal.inventory.sessions import device_identify
-from nfvportal.jobs import services as jobs
-from nfvportal.notices.models import Recipient, Silence
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.fleet.sessions import device_identify
+from nfvportal.portal.inventory import site_removal
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.desired_states import device_reconcile, devices_reconcile, marked_reconcile
+from nfvportal.portal.inventory.models import Device, Interface, Site
+from nfvportal.portal.inventory.services import device_token_rotate, entity_delete
+from nfvportal.portal.jobs import services as jobs
+from nfvportal.portal.notices.models import Recipient, Silence
 from tests.support.alarms import alarm_make
 from tests.support.chains import box_make, deployed, fabric_make, runnable
 from tests.support.devices import desired_spec

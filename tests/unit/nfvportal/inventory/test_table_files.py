@@ -11,13 +11,13 @@ from django.db import connection
 from django.db.models.signals import post_init
 from django.test.utils import CaptureQueriesContext
 
-from nfvportal.inputs.workbooks import XLSX_MEDIA_TYPE
-from nfvportal.inventory.csv_exchange import ImportOutcome, table_import, table_to_csv
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.inventory.table_admin import MAX_ROWS_IN_REQUEST
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.workbooks import XLSX_MEDIA_TYPE
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.tables.csv_exchange import ImportOutcome, table_import, table_to_csv
+from nfvportal.portal.inventory.tables.table_admin import MAX_ROWS_IN_REQUEST
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.people import session_client, token_client
 from tests.support.table_cases import CASES, two_sites
 from tests.support.workbooks import workbook

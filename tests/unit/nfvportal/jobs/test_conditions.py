@@ -8,13 +8,13 @@ from django.db import models, transaction
 from django.utils import timezone
 
 from apps.wan.services.announcements import topic_of
-from nfvportal.events.bulk_reactions import BULK
-from nfvportal.health.heartbeats import valkey
-from nfvportal.jobs.conditions import Conditions
-from nfvportal.jobs.each import for_each
-from nfvportal.live.publish import EVENT_CHANNEL
 from nfvportal.plugins import Periodic
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.events.bulk_reactions import BULK
+from nfvportal.portal.jobs.conditions import Conditions
+from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.runtime.health.heartbeats import valkey
+from nfvportal.portal.web.live.publish import EVENT_CHANNEL
 
 SCHEDULE = [each for each in registry().schedule if each.when]
 TASKS = [each.task for each in SCHEDULE]

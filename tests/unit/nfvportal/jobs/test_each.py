@@ -4,8 +4,8 @@ import logging
 
 import pytest
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.jobs.each import for_each
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.jobs.each import for_each
 
 pytestmark = pytest.mark.django_db
 

@@ -7,13 +7,13 @@ import pytest
 from django.contrib.auth.models import User
 from django.utils import timezone
 
-from nfvportal.jobs import services
-from nfvportal.jobs.kinds import JOB_KINDS
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import run_job
-from nfvportal.jobs.selectors import job_data, jobs_snapshot
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import JobKind
+from nfvportal.portal.jobs import services
+from nfvportal.portal.jobs.kinds import JOB_KINDS
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import run_job
+from nfvportal.portal.jobs.selectors import job_data, jobs_snapshot
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

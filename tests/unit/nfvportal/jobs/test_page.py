@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from django.utils import timezone
 
-from nfvportal.jobs.models import Job
+from nfvportal.portal.jobs.models import Job
 from tests.support.people import session_client
 
 pytestmark = pytest.mark.django_db

@@ -6,11 +6,11 @@ import pytest
 from django.apps import apps
 from django.utils import timezone
 
-from nfvportal.events.models import Event
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.retention import RETENTION, table_retain, tables_retain
 from nfvportal.plugins import Retention
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.retention import RETENTION, table_retain, tables_retain
 
 
 def test_every_table_says_what_bounds_it() -> None:

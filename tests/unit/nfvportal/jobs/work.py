@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import JobHandle
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import JobHandle
 
 
 def count(job: JobHandle) -> dict[str, Any]:

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.faults import FAULT_KINDS, blocked_directions, parse_fault, shape_under_fault
 from nfvportal.lab.topology import LinkShape
-from nfvportal.lib.errors import InvalidInputError
 
 SHAPE = LinkShape(rate_bps=50_000_000, delay_ms=5.0, loss_ratio=0.0, queue_bytes=100_000)
 

@@ -7,11 +7,11 @@ from ctypes import addressof, c_int32, c_uint8
 
 import pytest
 
+from nfvportal.datapath.plane.jit.kernels import kernel_of
 from nfvportal.lab.link_model import COUNTERS, Direction, Slot, open_direction, reshape
 from nfvportal.lab.relay import Loop
 from nfvportal.lab.relay_loop import FRAME_MAX_BYTES, move_frames, new_exchange
 from nfvportal.lab.topology import LinkShape
-from nfvportal.plane.jit.kernels import kernel_of
 
 AS_PYTHON = kernel_of(move_frames).py_func
 SLOTS = 64

@@ -9,9 +9,9 @@ import yaml
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.programs import program_argv
 from nfvportal.lab.topology import LinkShape, Topology, list_topologies, load_topology, parse_topology
-from nfvportal.lib.errors import InvalidInputError
 from tests.support.examples import examples
 
 # A busy machine is no finding: only what the code does counts.

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from nfvportal.lib.checks import (
+from nfvportal.common.checks import (
     choice_of,
     fields_of,
     flag_of,
@@ -15,7 +15,7 @@ from nfvportal.lib.checks import (
     text_of,
     whole_of,
 )
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 REFUSED: list[tuple[Callable[[str, object], object], list[object], str]] = [
     (lambda field, value: whole_of(field, value, 1, 9), [0, 10, 2.0, True, "3", None], "whole number from 1 to 9"),

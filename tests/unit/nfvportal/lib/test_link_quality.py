@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.lib.link_quality import LinkQuality, Quality
+from nfvportal.common.link_quality import LinkQuality, Quality
 
 WINDOW_S, INTERVAL_MS = 0.25, 10.0
 

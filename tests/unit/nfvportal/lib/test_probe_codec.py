@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.lib.probe_codec import (
+from nfvportal.common.probe_codec import (
     KEY_BYTES,
     MAX_LINKS,
     PROBE_BYTES,

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
 
 EVENT = {
     "type": "event", "id": 17, "boot_id": "b", "role": "wan.gateway", "event": "wan.link_failed", "at_s": 1.5,

@@ -9,10 +9,10 @@ from django.contrib.auth.models import User
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.live.client import QUEUE_LENGTH, Client
-from nfvportal.live.feed import RING_LENGTH, Feed
-from nfvportal.live.frames import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.web.live.client import QUEUE_LENGTH, Client
+from nfvportal.portal.web.live.feed import RING_LENGTH, Feed
+from nfvportal.portal.web.live.frames import (
     MAX_TOPICS,
     Request,
     decode_request,
@@ -21,8 +21,8 @@ from nfvportal.live.frames import (
     snapshot_text,
     telemetry_text,
 )
-from nfvportal.live.publish import encode
-from nfvportal.live.topics import TOPICS, snapshot_function, topic_find
+from nfvportal.portal.web.live.publish import encode
+from nfvportal.portal.web.live.topics import TOPICS, snapshot_function, topic_find
 from tests.support.web import eventually
 
 json_values = st.recursive(

@@ -15,15 +15,15 @@ from django.contrib.auth.models import User
 from django.http import Http404
 from websockets.exceptions import ConnectionClosed, InvalidStatus
 
-from nfvportal.accounts.access import Role
-from nfvportal.accounts.services import access_end
-from nfvportal.events.selectors import SNAPSHOT_EVENTS
-from nfvportal.events.services import event_publish
-from nfvportal.live import topics
-from nfvportal.live.client import QUEUE_LENGTH
-from nfvportal.live.consumers import CHECK_AGAIN_S
-from nfvportal.live.publish import SEQ_KEY, publish, publish_latest
 from nfvportal.plugins import Topic
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.accounts.services import access_end
+from nfvportal.portal.events.selectors import SNAPSHOT_EVENTS
+from nfvportal.portal.events.services import event_publish
+from nfvportal.portal.web.live import topics
+from nfvportal.portal.web.live.client import QUEUE_LENGTH
+from nfvportal.portal.web.live.consumers import CHECK_AGAIN_S
+from nfvportal.portal.web.live.publish import SEQ_KEY, publish, publish_latest
 from tests.support.live import Follower, assert_stream_consistent, connect, follow
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, eventually, in_database, token_of, user_make, web_serve
@@ -284,8 +284,8 @@ async def test_cut_connection_to_valkey_leads_to_new_snapshots(server: WebServer
 async def test_log_out_ends_the_stream(
     server: WebServer, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from nfvportal.accounts.models import ApiToken
-    from nfvportal.live import consumers
+    from nfvportal.portal.accounts.models import ApiToken
+    from nfvportal.portal.web.live import consumers
 
     monkeypatch.setattr(consumers, "CHECK_AGAIN_S", 0.05)
     async with follow(server, token) as browser:
@@ -310,7 +310,7 @@ async def test_streams_end_at_once_when_rights_shrink(server: WebServer, token: 
 async def test_hub_forgets_topics_nobody_follows(
     server: WebServer, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from nfvportal.live import hub
+    from nfvportal.portal.web.live import hub
 
     monkeypatch.setattr(hub, "IDLE_TOPIC_S", 0.0)
     async with follow(server, token) as browser:

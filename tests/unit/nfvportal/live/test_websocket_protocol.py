@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from websockets.frames import Frame, Opcode
 
-from nfvportal.supervise.websocket_protocol import text_frame
+from nfvportal.server.websocket_protocol import text_frame
 
 
 @given(st.text())

@@ -10,9 +10,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.netbox import client
-from nfvportal.netbox.client import Client, NetBoxError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.netbox import client
+from nfvportal.portal.config.netbox.client import Client, NetBoxError
 from tests.unit.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, NetBox
 
 

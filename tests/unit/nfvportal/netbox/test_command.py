@@ -6,10 +6,10 @@ import json
 import pytest
 from django.core.management import CommandError, call_command
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.config.services import config_export
-from nfvportal.inventory.models import Device, Interface, Link, Site
-from nfvportal.netbox.models import Source
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.services import config_export
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from tests.support.configuration import apply, traces
 from tests.unit.nfvportal.netbox.mock import V1_TOKEN, V2_TOKEN, two_sites
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from nfvportal.netbox.client import NetBoxError
-from nfvportal.netbox.imports import source_read
-from nfvportal.netbox.models import Source
+from nfvportal.portal.config.netbox.client import NetBoxError
+from nfvportal.portal.config.netbox.imports import source_read
+from nfvportal.portal.config.netbox.models import Source
 from tests.unit.nfvportal.netbox.mock import V1_TOKEN, NetBox, two_sites
 
 

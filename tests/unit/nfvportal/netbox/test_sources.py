@@ -7,13 +7,13 @@ from django.contrib.auth.models import User
 from django.db import connection
 from django.db.models import F
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.models import Link, Site
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.schedule import schedule_sweep
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.schedule import schedule_sweep
+from nfvportal.portal.inventory.models import Link, Site
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.configuration import apply, assert_no_change, exported, rejected, traces
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client, token_client
@@ -109,7 +109,9 @@ def test_job_of_a_demoted_administrator_reads_nothing(source, netbox):
 
 def test_cancelled_job_stops_reading(source, netbox, monkeypatch):
     token_client("admin", can_write=True).post(f"{API}{source.pk}/apply/")
-    monkeypatch.setattr("nfvportal.jobs.runner.JobHandle.is_cancelled", lambda _: len(netbox.requests) == 2)
+    monkeypatch.setattr(
+        "nfvportal.portal.jobs.runner.JobHandle.is_cancelled", lambda _: len(netbox.requests) == 2
+    )
     work()
     assert (Job.objects.get().state, len(netbox.requests), Site.objects.count()) == ("cancelled", 2, 0)
 

@@ -16,9 +16,9 @@ from django.utils import timezone
 from markdown_it import MarkdownIt
 from requests.adapters import HTTPAdapter
 
-from nfvportal.alarms.models import Incident
-from nfvportal.notices import apprise_child, services
-from nfvportal.notices.models import Notice, Recipient
+from nfvportal.portal.alarms.models import Incident
+from nfvportal.portal.notices import apprise_child, services
+from nfvportal.portal.notices.models import Notice, Recipient
 from tests.support.receivers import Listener, text_of
 from tests.support.receivers import listener as listener
 from tests.support.receivers import mailbox as mailbox

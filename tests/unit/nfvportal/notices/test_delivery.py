@@ -12,11 +12,11 @@ import pytest
 from django.db import connection
 from django.utils import timezone
 
-from nfvportal.alarms.models import Alarm, Incident
-from nfvportal.notices import services
-from nfvportal.notices.models import Notice, Recipient
-from nfvportal.notices.services import WEBHOOK, notice_dispatch, notice_send
-from nfvportal.notices.webhooks import signature, webhook_post
+from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.notices import services
+from nfvportal.portal.notices.models import Notice, Recipient
+from nfvportal.portal.notices.services import WEBHOOK, notice_dispatch, notice_send
+from nfvportal.portal.notices.webhooks import signature, webhook_post
 from tests.support.receivers import DRIP, HANG, Listener, Mailbox, text_of
 from tests.support.receivers import listener as listener
 from tests.support.receivers import mailbox as mailbox

@@ -9,10 +9,10 @@ from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.audit.models import AuditEntry
-from nfvportal.inventory.models import Site
-from nfvportal.notices.models import Notice, Recipient, Silence
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.models import Notice, Recipient, Silence
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
 from tests.support.receivers import Mailbox

@@ -6,15 +6,15 @@ from typing import Any
 import pytest
 from django.contrib.auth.models import User
 
-from nfvportal.alarms import services as alarms
-from nfvportal.alarms.incidents import incidents_sweep
-from nfvportal.alarms.kinds import KINDS
-from nfvportal.alarms.models import Alarm, Incident
-from nfvportal.inventory.models import Site
-from nfvportal.notices.decisions import notices_write
-from nfvportal.notices.models import Notice, Recipient, Silence
-from nfvportal.notices.words import names_line
 from nfvportal.plugins import AlarmKind
+from nfvportal.portal.alarms import services as alarms
+from nfvportal.portal.alarms.incidents import incidents_sweep
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.decisions import notices_write
+from nfvportal.portal.notices.models import Notice, Recipient, Silence
+from nfvportal.portal.notices.words import names_line
 from tests.support.examples import examples
 
 pytestmark = [pytest.mark.django_db(transaction=True), pytest.mark.slow]

@@ -7,10 +7,10 @@ import pytest
 from django.contrib.auth.models import User
 from django.test import Client
 
-from nfvportal.accounts.models import SiteLimit
-from nfvportal.inventory.models import Site
 from nfvportal.plugins import AppManifest
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.inventory.models import Site
 from tests.support.people import session_client
 
 

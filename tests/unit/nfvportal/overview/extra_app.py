@@ -5,8 +5,8 @@ from typing import Any
 from django.db import connection
 from django.test import Client
 
-from nfvportal.inventory.models import Site
 from nfvportal.plugins import Cell, Chart, MapLink, Metric, SearchHit, SiteSection, Tile
+from nfvportal.portal.inventory.models import Site
 
 HERE = f"{__name__}:"
 FAULTS = [HERE + name for name in ("raises", "bad_query", "wrong_type", "missing")]

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 from django.utils import timezone
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.events.words import EVENT_TYPES, event_sentence
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.events.words import EVENT_TYPES, event_sentence
 from tests import CHECKOUT
 from tests.support.nights import night_make, sites_make
 from tests.support.people import session_client

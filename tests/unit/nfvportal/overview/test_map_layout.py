@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from nfvportal.overview.map_layout import geographic_layout, schematic_layout
+from nfvportal.portal.overview.map_layout import geographic_layout, schematic_layout
 
 
 def star(hub: int, spokes: range) -> list[tuple[int, int]]:

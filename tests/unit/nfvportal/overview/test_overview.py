@@ -13,17 +13,17 @@ from django.test import Client
 from django.test.utils import CaptureQueriesContext
 from django.utils.html import escape
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.audit.services import audit_record
-from nfvportal.health import heartbeats
-from nfvportal.health.heartbeats import valkey
-from nfvportal.health.selectors import STALE_S
-from nfvportal.inventory.models import DesiredState, Device, Site
-from nfvportal.overview.dashboard import dashboard
-from nfvportal.overview.tiles import sparkline
 from nfvportal.plugins import Chart
+from nfvportal.plugins.queues import QUEUES
 from nfvportal.plugins.registry import registry
-from nfvportal.workers.queues import QUEUES
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.models import DesiredState, Device, Site
+from nfvportal.portal.overview.dashboard import dashboard
+from nfvportal.portal.overview.tiles import sparkline
+from nfvportal.portal.runtime.health import heartbeats
+from nfvportal.portal.runtime.health.heartbeats import valkey
+from nfvportal.portal.runtime.health.selectors import STALE_S
 from tests.support.alarms import alarm_make
 from tests.support.nights import links_make, night_make, pairs_make, sites_make
 from tests.support.people import session_client
@@ -103,9 +103,9 @@ def test_the_banner_begins_with_a_cause_that_took_several_sites_down() -> None:
 
 
 def test_dashboards_of_a_large_network_share_a_result_until_a_user_acts(monkeypatch) -> None:
-    monkeypatch.setattr("nfvportal.overview.dashboard.SHARED_FROM_SITES", 2)
-    monkeypatch.setattr("nfvportal.overview.shared_result.REUSE_FACTOR", 1e9)
-    monkeypatch.setattr("nfvportal.overview.shared_result.MAX_AGE_S", 1e9)
+    monkeypatch.setattr("nfvportal.portal.overview.dashboard.SHARED_FROM_SITES", 2)
+    monkeypatch.setattr("nfvportal.portal.overview.shared_result.REUSE_FACTOR", 1e9)
+    monkeypatch.setattr("nfvportal.portal.overview.shared_result.MAX_AGE_S", 1e9)
     alarm = alarm_make(site_id=sites_make()[0].pk, taken_by="olga")
     assert dashboard("olga")["problems"][0].button.label == "Unacknowledge"
     Alarm.objects.filter(pk=alarm.pk).delete()

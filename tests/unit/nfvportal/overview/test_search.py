@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 from django.test import Client
 
-from nfvportal.inventory.models import Interface, Site
+from nfvportal.portal.inventory.models import Interface, Site
 from tests.support.nights import links_make, night_make, pairs_make, sites_make
 from tests.support.people import session_client
 from tests.unit.nfvportal.overview.extra_app import FAULTS, HERE, text_of

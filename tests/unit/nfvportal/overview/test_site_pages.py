@@ -6,8 +6,8 @@ from collections.abc import Callable
 import pytest
 from django.test import Client
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.models import Site
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.models import Site
 from tests.support.alarms import alarm_make
 from tests.support.nights import links_make, night_make, sites_make
 from tests.support.people import session_client

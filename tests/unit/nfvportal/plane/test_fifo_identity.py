@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.plane.fifo_identity import (
+from nfvportal.datapath.plane.fifo_identity import (
     COUNTERS,
     FIRST,
     GIVEN_UP_MAX,
@@ -23,7 +23,7 @@ from nfvportal.plane.fifo_identity import (
     give_up,
     leave,
 )
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 TIMEOUT_US = 100
 Event = tuple[str, str]

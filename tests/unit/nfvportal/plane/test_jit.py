@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.plane.jit import builds, cache, compiler, directory, progress
-from nfvportal.plane.jit.kernels import Kernel, inlined
-from nfvportal.plane.sources import source_digest
+from nfvportal.datapath.plane.jit import builds, cache, compiler, directory, progress
+from nfvportal.datapath.plane.jit.kernels import Kernel, inlined
+from nfvportal.datapath.plane.sources import source_digest
 from tests import CHECKOUT
 from tests.support.waiting import wait_until
 
 SCALING = """
 from apps.demo import constants
-from nfvportal.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.jit.kernels import inlined
 
 @inlined
 def scaled(value):
@@ -27,8 +27,8 @@ from typing import NamedTuple
 from apps.demo.scaling import (
     scaled,
 )
-from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.memory import load64
+from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.memory import load64
 
 class Pair(NamedTuple):
     one: int
@@ -58,11 +58,14 @@ print(warming.of_pair(warming.Pair(3, 4)), "numba.cpython.unicode" in sys.module
 def install(folder):
     """Copy the pipeline and a small kernel set into a folder that is no checkout."""
     shutil.copytree(
-        CHECKOUT / "nfvportal/plane", folder / "nfvportal/plane", ignore=shutil.ignore_patterns("__pycache__")
+        CHECKOUT / "nfvportal/datapath/plane",
+        folder / "nfvportal/datapath/plane",
+        ignore=shutil.ignore_patterns("__pycache__"),
     )
-    shutil.copytree(CHECKOUT / "nfvportal/conf", folder / "nfvportal/conf")
+    shutil.copytree(CHECKOUT / "nfvportal/common", folder / "nfvportal/common")
+    shutil.copy(CHECKOUT / "nfvportal/aliases.py", folder / "nfvportal")
     (folder / "apps/demo").mkdir(parents=True)
-    for package in ("nfvportal", "apps", "apps/demo"):
+    for package in ("nfvportal", "nfvportal/datapath", "apps", "apps/demo"):
         (folder / package / "__init__.py").touch()
     for name, source in (("constants", "FACTOR = 2\n"), ("scaling", SCALING), ("warming", KERNELS)):
         (folder / f"apps/demo/{name}.py").write_text(source)
@@ -102,7 +105,7 @@ def test_a_cache_serves_every_copy_of_the_same_sources_and_no_other(tmp_path):
 def test_the_cache_directory_is_the_first_that_is_writable(tmp_path):
     package, blocked = install(tmp_path / "site-packages"), tmp_path / "file" / "below"
     blocked.parent.touch()
-    show = "from nfvportal.plane.jit.directory import cache_directory; print(cache_directory())"
+    show = "from nfvportal.datapath.plane.jit.directory import cache_directory; print(cache_directory())"
     variables = {
         name: tmp_path / name for name in ("NFV_CACHE_DIR", "NUMBA_CACHE_DIR", "XDG_CACHE_HOME", "HOME")
     }
@@ -137,7 +140,7 @@ def kernel_set(monkeypatch, tmp_path):
     def write(body):
         (tmp_path / "toy_set.py").write_text(
             "import os, time\n"
-            "from nfvportal.plane.jit import kernels, progress\n"
+            "from nfvportal.datapath.plane.jit import kernels, progress\n"
             "@kernels.compiled\ndef one(value): return 1\n"
             "@kernels.compiled\ndef two(value): return 2\n"
             "def warm_up():\n"

@@ -10,9 +10,9 @@ from pathlib import Path
 import llvmlite.binding as llvm
 import pytest
 
-from nfvportal.plane.jit import linker
-from nfvportal.plane.jit.host_cpu import host_cpu
-from nfvportal.plane.jit.machine_code import load_function
+from nfvportal.datapath.plane.jit import linker
+from nfvportal.datapath.plane.jit.host_cpu import host_cpu
+from nfvportal.datapath.plane.jit.machine_code import load_function
 from tests.unit.architecture.fresh_python import printed
 
 pytestmark = pytest.mark.skipif(platform.machine() != "x86_64", reason="LLVM links on other machines")
@@ -99,8 +99,8 @@ def test_code_and_constants_are_read_only_and_data_is_not_executable():
 # A seccomp filter fails each mmap (9), mprotect (10) and pkey_mprotect (329) that asks for write and execute together.
 NEVER_BOTH = """
 import ctypes, mmap, struct, sys
-from nfvportal.linux.syscalls import libc_call
-from nfvportal.plane.jit.linker import link
+from nfvportal.datapath.linux.syscalls import libc_call
+from nfvportal.datapath.plane.jit.linker import link
 
 steps = [
     (0x20, 0, 0, 0), (0x15, 2, 0, 9), (0x15, 1, 0, 10), (0x15, 0, 4, 329),
@@ -153,6 +153,6 @@ def test_an_unsupported_file_is_rejected_with_the_cause(change, cause):
 
 
 def test_a_child_process_reports_the_same_cpu_as_llvm_in_this_one():
-    show = "from nfvportal.plane.jit.host_cpu import *; print(*host_cpu(), 'llvmlite.binding' in sys.modules)"
+    show = "from nfvportal.datapath.plane.jit.host_cpu import *; print(*host_cpu(), 'llvmlite.binding' in sys.modules)"
     assert printed(show) == [*host_cpu(), "False"]
     assert printed(f"import sys; sys.executable = '/nonexistent'; {show}") == [*host_cpu(), "True"]

@@ -7,8 +7,8 @@ import pytest
 
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import TCP, UDP
-from nfvportal.plane.frame_ring import frame_copy, give_back, receive
-from nfvportal.plane.offloads import HEADER, NEEDS_CHECKSUM, Offload, finish
+from nfvportal.datapath.plane.frame_ring import frame_copy, give_back, receive
+from nfvportal.datapath.plane.offloads import HEADER, NEEDS_CHECKSUM, Offload, finish
 from tests.support.fake_ring import FakeRing
 
 ENDS = {4: (b"\x0a\0\0\1", b"\x0a\0\0\2"), 6: (b"\xfd" + bytes(14) + b"\1", b"\xfd" + bytes(14) + b"\2")}

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from nfvportal.plane.waiting import Waiter, wait
+from nfvportal.datapath.plane.waiting import Waiter, wait
 from tests.support.waiting import wait_until
 
 Pause = Callable[[bool], bool]

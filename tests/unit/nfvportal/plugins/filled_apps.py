@@ -25,8 +25,8 @@ from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, pair_fields_save, pair_save
 from apps.wan.services.routing import neighbour_save, routing_save
 from apps.wan.services.standbys import standby_add
-from nfvportal.inventory.models import Device, Link, Site
-from nfvportal.inventory.services import entity_save
+from nfvportal.portal.inventory.models import Device, Link, Site
+from nfvportal.portal.inventory.services import entity_save
 from tests.support.chains import box_make, deployed, type_body
 from tests.support.configuration import apply
 from tests.support.consensus import client_make

@@ -12,18 +12,18 @@ import pytest
 from apps.chains.models import Chain
 from apps.chains.seeds import catalogue_seed
 from apps.cluster.services.protections import requested_protections_apply
-from nfvportal.conf.layout import IMPORT_ROOT
-from nfvportal.config.engine import sections_for
-from nfvportal.config.outcome import ConfigError
-from nfvportal.config.render import document_yaml, outcome_text
-from nfvportal.config.schema import config_schema
-from nfvportal.config.section import SystemActor
-from nfvportal.config.services import config_apply, config_diff, config_export
-from nfvportal.inputs.documents import read_document
-from nfvportal.inventory.desired_states import devices_reconcile
-from nfvportal.inventory.models import DesiredState, Device
-from nfvportal.inventory.seeds import seed_demo
+from nfvportal.common.inputs.documents import read_document
+from nfvportal.common.layout import IMPORT_ROOT
 from nfvportal.plugins.discovery import DEFAULT_APPS
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.render import document_yaml, outcome_text
+from nfvportal.portal.config.schema import config_schema
+from nfvportal.portal.config.section import SystemActor
+from nfvportal.portal.config.services import config_apply, config_diff, config_export
+from nfvportal.portal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.inventory.seeds import seed_demo
 from tests.support.chains import deployed
 from tests.support.configuration import EXAMPLES, apply, assert_no_change, example, traces
 from tests.support.services import _test_database_url

@@ -7,17 +7,17 @@ from pkgutil import resolve_name
 import pytest
 from django.utils import timezone
 
-from nfvportal.alarms.models import Alarm
-from nfvportal.alarms.services import alarms_clear_where, alarms_retain
-from nfvportal.desired import SPECS
-from nfvportal.inventory.desired_states import device_reconcile
-from nfvportal.inventory.models import Device
-from nfvportal.inventory.services import fields_save
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.manifest import MANIFEST
 from nfvportal.plugins import AlarmKind, AppManifest, Periodic, Topic, discovery
 from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, manifest_of
 from nfvportal.plugins.registry import Registry, registry
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.alarms.services import alarms_clear_where, alarms_retain
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.desired_states import device_reconcile
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import fields_save
 from tests import CHECKOUT
 from tests.support.demo import pair  # noqa: F401
 

@@ -15,12 +15,12 @@ from hypothesis import strategies as st
 from rest_framework.request import Request
 from rest_framework.test import APIRequestFactory
 
-from nfvportal.events.models import Event
-from nfvportal.jobs.models import Job
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.entity_tags import entity_tag
-from nfvportal.rest.pagination import MAX_PAGE_SIZE, KeysetPagination
-from nfvportal.rest.strict import whole_number
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.web.rest.entity_tags import entity_tag
+from nfvportal.portal.web.rest.pagination import MAX_PAGE_SIZE, KeysetPagination
+from nfvportal.portal.web.rest.strict import whole_number
 from tests.support.examples import examples
 from tests.support.people import token_client
 

@@ -15,8 +15,8 @@ from rest_framework.response import Response
 from rest_framework.test import APIRequestFactory
 from rest_framework.views import APIView
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.rest.problems import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.web.rest.problems import (
     TITLES,
     ConflictError,
     PreconditionFailedError,
@@ -97,7 +97,7 @@ def test_headers_tell_machines_what_to_do() -> None:
 
 
 def test_unexpected_error_is_logged_with_its_cause(caplog: pytest.LogCaptureFixture) -> None:
-    with caplog.at_level(logging.ERROR, "nfvportal.rest.problems"):
+    with caplog.at_level(logging.ERROR, "nfvportal.portal.web.rest.problems"):
         Raising.as_view(error=ZeroDivisionError("secret"))(APIRequestFactory().get("/"))
     assert "ZeroDivisionError: secret" in caplog.text
 

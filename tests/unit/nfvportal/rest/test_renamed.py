@@ -6,8 +6,8 @@ from drf_spectacular.generators import SchemaGenerator
 from drf_spectacular.validation import validate_schema
 from rest_framework import generics, serializers
 
-from nfvportal.rest.renamed import renamed_fields
-from nfvportal.rest.strict import StrictSerializer
+from nfvportal.portal.web.rest.renamed import renamed_fields
+from nfvportal.portal.web.rest.strict import StrictSerializer
 
 
 @renamed_fields(says="summary", mood="level")

@@ -11,10 +11,10 @@ from django.core.management import CommandError, call_command
 from django.db import connection
 from django.test import Client
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.servers.keys import KeyMismatchError, has_several_servers, server_register
-from nfvportal.servers.models import KeyFingerprint
-from nfvportal.supervise.paths import Paths
+from nfvportal.environment.paths import Paths
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.runtime.servers.keys import KeyMismatchError, has_several_servers, server_register
+from nfvportal.portal.runtime.servers.models import KeyFingerprint
 from tests import CHECKOUT
 
 pytestmark = pytest.mark.django_db
@@ -103,8 +103,8 @@ def test_the_database_holds_no_key(start):
 @pytest.mark.parametrize(
     ("arguments", "code"),
     [
-        (("nfvportal.supervise.prepare",), 1),
-        (("nfvportal.supervise.web", "--port", "0"), os.EX_CONFIG),
+        (("nfvportal.server.prepare",), 1),
+        (("nfvportal.server.web", "--port", "0"), os.EX_CONFIG),
         (("celery", "-A", "nfvportal.celery", "worker", "-Q", "unused"), os.EX_CONFIG),
     ],
     ids=["prepare", "web", "worker"],

@@ -9,10 +9,10 @@ from celery.beat import Service
 from django.db import connection
 
 from nfvportal.celery import celery_make
-from nfvportal.health.heartbeats import SERVERS_KEY, valkey
-from nfvportal.health.selectors import part_health
-from nfvportal.servers.start import preparing_alone
-from nfvportal.workers import scheduler
+from nfvportal.portal.runtime import scheduler
+from nfvportal.portal.runtime.health.heartbeats import SERVERS_KEY, valkey
+from nfvportal.portal.runtime.health.selectors import part_health
+from nfvportal.portal.runtime.servers.start import preparing_alone
 from tests.support.waiting import wait_until
 
 QUEUE = "test-scheduler"

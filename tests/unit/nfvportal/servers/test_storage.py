@@ -8,15 +8,15 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.files.base import ContentFile, File
 from django.core.files.storage import default_storage, storages
 
-from nfvportal.servers.models import Server
-from nfvportal.servers.storage import database
-from nfvportal.servers.storage.backends import LocalStorage
-from nfvportal.servers.storage.database import DatabaseStorage
-from nfvportal.servers.storage.models import FileChunk
-from nfvportal.servers.storage.options import storage_entry
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.prepare import storage_check
+from nfvportal.environment.paths import Paths
+from nfvportal.portal.runtime.servers.models import Server
+from nfvportal.portal.runtime.servers.storage import database
+from nfvportal.portal.runtime.servers.storage.backends import LocalStorage
+from nfvportal.portal.runtime.servers.storage.database import DatabaseStorage
+from nfvportal.portal.runtime.servers.storage.models import FileChunk
+from nfvportal.portal.runtime.servers.storage.options import storage_entry
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.prepare import storage_check
 
 pytestmark = pytest.mark.django_db
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from nfvportal.inventory.agent_archive import agent_archive
+from nfvportal.portal.fleet.agent_archive import agent_archive
 from tests.support.waiting import PATIENCE_S
 
 UPDATES = "nfvportal/agent/updates.py"

@@ -2,7 +2,7 @@
 
 import json
 
-from nfvportal.southbound.session import Identity, Session, SessionState
+from nfvportal.portal.fleet.southbound.session import Identity, Session, SessionState
 
 GW_A = Identity("gw-a", frozenset({"wan.gateway"}))
 HELLO = {

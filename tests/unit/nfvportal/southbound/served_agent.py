@@ -13,13 +13,13 @@ import pytest_asyncio
 from nfvportal.agent.portal import Portal
 from nfvportal.agent.roles import ROLES
 from nfvportal.agent.runner import Agent, AgentOptions
-from nfvportal.desired import SPECS
-from nfvportal.inventory import consumers
-from nfvportal.inventory.desired_states import device_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Site
-from nfvportal.inventory.services import device_token_rotate
 from nfvportal.plugins import AgentRole
-from nfvportal.southbound.refusals import RefusalBrake
+from nfvportal.portal.fleet import consumers
+from nfvportal.portal.fleet.southbound.refusals import RefusalBrake
+from nfvportal.portal.inventory.desired import SPECS
+from nfvportal.portal.inventory.desired_states import device_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Site
+from nfvportal.portal.inventory.services import device_token_rotate
 from tests.support.web import WebServer, eventually, in_database, web_serve
 from tests.unit.nfvportal.agent.echo import ECHO
 

@@ -19,13 +19,13 @@ from websockets.asyncio.client import ClientConnection, unix_connect
 from websockets.exceptions import ConnectionClosed
 
 from nfvportal import __version__
-from nfvportal.alarms.models import Alarm
-from nfvportal.events.models import Event
-from nfvportal.inventory import consumers, sessions
-from nfvportal.inventory.models import DesiredState, Device, Site
-from nfvportal.inventory.services import device_change_retry, device_token_rotate, entity_delete
-from nfvportal.lib import wire
-from nfvportal.linux.capabilities import CAPABILITIES, kernel_capabilities
+from nfvportal.common import wire
+from nfvportal.datapath.linux.capabilities import CAPABILITIES, kernel_capabilities
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet import consumers, sessions
+from nfvportal.portal.inventory.models import DesiredState, Device, Site
+from nfvportal.portal.inventory.services import device_change_retry, device_token_rotate, entity_delete
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, eventually, in_database, web_serve
 from tests.unit.nfvportal.southbound.served_agent import (
@@ -306,7 +306,7 @@ async def test_agents_that_come_at_once_are_let_in_one_after_the_other(
             return await _answer(socket)
 
     monkeypatch.setattr(consumers, "GREETED_AT_ONCE", 1)
-    monkeypatch.setattr("nfvportal.southbound.session.HELLO_WITHIN_S", 600)
+    monkeypatch.setattr("nfvportal.portal.fleet.southbound.session.HELLO_WITHIN_S", 600)
     async with raw_agent(server, token) as first:
         monkeypatch.setattr(consumers, "AT_DOOR_S", 0.05)
         with pytest.raises(ConnectionClosed) as closed:
@@ -328,7 +328,7 @@ async def test_silent_connections_with_one_token_keep_no_other_agent_out(
         return device_token_rotate(device=device, actor=None)
 
     monkeypatch.setattr(consumers, "GREETED_AT_ONCE", 2)
-    monkeypatch.setattr("nfvportal.southbound.session.HELLO_WITHIN_S", 600)
+    monkeypatch.setattr("nfvportal.portal.fleet.southbound.session.HELLO_WITHIN_S", 600)
     monkeypatch.setattr(consumers, "AT_DOOR_S", 60)  # less than a silent one may take
     other_token = await in_database(other)
     async with contextlib.AsyncExitStack() as silent:
@@ -357,8 +357,8 @@ def no_events_taken() -> Iterator[None]:
 async def test_events_that_the_database_does_not_take_wait(
     server: WebServer, token: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("nfvportal.inventory.fleet.LOOK_EVERY_S", 0.05)
-    monkeypatch.setattr("nfvportal.inventory.batching.MAX_FRAMES_KEPT", 2)
+    monkeypatch.setattr("nfvportal.portal.fleet.fleet.LOOK_EVERY_S", 0.05)
+    monkeypatch.setattr("nfvportal.portal.fleet.batching.MAX_FRAMES_KEPT", 2)
     async with running_agent(server, tmp_path) as agent:
         await _status("online")
         context = agent._context_for("test.echo")
@@ -400,7 +400,7 @@ async def test_samples_reach_the_queue_and_unknown_roles_do_not(server: WebServe
 async def test_change_reaches_the_agent_even_when_its_message_is_lost(
     server: WebServer, token: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("nfvportal.inventory.fleet.LOOK_EVERY_S", 0.05)
+    monkeypatch.setattr("nfvportal.portal.fleet.fleet.LOOK_EVERY_S", 0.05)
     async with running_agent(server, tmp_path):
         await _status("online")
         # Written behind the services' back: nobody tells the session.
@@ -415,7 +415,7 @@ async def test_change_reaches_the_agent_even_when_its_message_is_lost(
 async def test_nothing_overtakes_the_welcome_when_valkey_is_slow(
     server: WebServer, token: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("nfvportal.inventory.fleet.LOOK_EVERY_S", 0.05)
+    monkeypatch.setattr("nfvportal.portal.fleet.fleet.LOOK_EVERY_S", 0.05)
     layer = get_channel_layer()
     group_send = layer.group_send
 

@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 
 from nfvportal.agent import updates
-from nfvportal.inventory import update_job
-from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
-from nfvportal.inventory.models import Device, DeviceStatus, Site
-from nfvportal.inventory.services import device_token_rotate
-from nfvportal.inventory.update_job import outdated_agents
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import JobHandle, run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.fleet import update_job
+from nfvportal.portal.fleet.agent_archive import agent_archive, agent_sha256
+from nfvportal.portal.fleet.update_job import outdated_agents
+from nfvportal.portal.inventory.models import Device, DeviceStatus, Site
+from nfvportal.portal.inventory.services import device_token_rotate
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import JobHandle, run_job
 from tests.support.waiting import wait_until
 from tests.support.web import eventually, in_database, web_serve
 from tests.unit.nfvportal.southbound.enrolled_agent import joined_agent, other_version
@@ -73,7 +73,7 @@ def test_one_device_that_cannot_update_does_not_keep_the_others_from_it(
 
 
 LOOP = """
-from nfvportal.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled
 
 @compiled
 def double(number: int) -> int:
@@ -81,7 +81,7 @@ def double(number: int) -> int:
 """
 MAKING = """
 from apps import double
-from nfvportal.plane.jit.kernels import build
+from nfvportal.datapath.plane.jit.kernels import build
 
 if __name__ == "__main__":
     build(__spec__.name)

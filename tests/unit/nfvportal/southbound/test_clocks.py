@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from nfvportal.southbound.clocks import CLOCK_SLACK_S, PINGS_REMEMBERED, DeviceClock
+from nfvportal.portal.fleet.southbound.clocks import CLOCK_SLACK_S, PINGS_REMEMBERED, DeviceClock
 
 HUNG_S = st.floats(0, 60)
 

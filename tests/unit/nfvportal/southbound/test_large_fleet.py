@@ -8,9 +8,9 @@ import pytest
 
 from nfvportal.agent.connection import Connection
 from nfvportal.agent.spool import Spool
-from nfvportal.inventory import consumers
-from nfvportal.inventory.leases import lease_request
-from nfvportal.inventory.models import QueuedSummary
+from nfvportal.portal.fleet import consumers
+from nfvportal.portal.fleet.leases import lease_request
+from nfvportal.portal.inventory.models import QueuedSummary
 from tests.support.web import eventually, in_database
 from tests.unit.nfvportal.southbound.served_agent import (
     _applied,
@@ -78,7 +78,7 @@ async def test_an_agent_keeps_its_place_in_the_queue_and_learns_to_spread_out(
 
 async def test_a_large_headquarters_skips_the_queue(server, token, tmp_path, monkeypatch):
     consumers._fleet_of(asyncio.get_running_loop()).door = asyncio.Semaphore(0)
-    monkeypatch.setattr("nfvportal.inventory.sessions.LARGE_SPEC_BYTES", 1)
+    monkeypatch.setattr("nfvportal.portal.fleet.sessions.LARGE_SPEC_BYTES", 1)
     await in_database(lambda: _want({"events": 1}))
     async with running_agent(server, tmp_path) as agent:
         await _applied(1)

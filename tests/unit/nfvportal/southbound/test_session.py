@@ -8,11 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from nfvportal.lib import wire
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.lib.parts import PartsJoiner
-from nfvportal.southbound.refusals import MAX_SOURCES, PERIOD_S, RefusalBrake
-from nfvportal.southbound.session import (
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.parts import PartsJoiner
+from nfvportal.portal.fleet.southbound.refusals import MAX_SOURCES, PERIOD_S, RefusalBrake
+from nfvportal.portal.fleet.southbound.session import (
     HEARTBEAT_S,
     HELLO_WITHIN_S,
     SILENT_BEATS,

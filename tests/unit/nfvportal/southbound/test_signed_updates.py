@@ -13,14 +13,14 @@ from django.test import Client
 from nfvportal import __version__
 from nfvportal.agent import updates
 from nfvportal.agent.signatures import KEYS_FILE, NAMESPACE
-from nfvportal.inventory.agent_archive import agent_archive
-from nfvportal.inventory.enrolment import enrolment_open
-from nfvportal.inventory.models import Device, Site
-from nfvportal.inventory.services import device_token_rotate
-from nfvportal.inventory.update_job import outdated_agents
-from nfvportal.jobs.models import Job
-from nfvportal.jobs.runner import run_job
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.fleet.agent_archive import agent_archive
+from nfvportal.portal.fleet.update_job import outdated_agents
+from nfvportal.portal.inventory.enrolment import enrolment_open
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.services import device_token_rotate
+from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.web import eventually, in_database, web_serve
 from tests.unit.nfvportal.southbound.enrolled_agent import joined_agent, other_version
 

@@ -10,9 +10,9 @@ import pytest
 from django.db import OperationalError, connection
 
 from apps.wan.services.samples import BIN_COLUMNS, PARTITIONED, partitions_make, samples_copy
-from nfvportal.inventory.models import Site
-from nfvportal.supervise.backups import DATABASE, backup_write
-from nfvportal.supervise.paths import Paths
+from nfvportal.environment.paths import Paths
+from nfvportal.portal.inventory.models import Site
+from nfvportal.server.backups import DATABASE, backup_write
 
 pytestmark = pytest.mark.django_db(transaction=True)
 

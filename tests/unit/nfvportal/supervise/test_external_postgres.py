@@ -13,12 +13,12 @@ import psycopg2
 import pytest
 from django.db import OperationalError, connection
 
-from nfvportal.servers.database.base import TCP_TIMEOUTS
+from nfvportal.environment.paths import Paths
+from nfvportal.portal.runtime.servers.database.base import TCP_TIMEOUTS
+from nfvportal.server.backups import backup_read, backup_write
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.postgres import wait_for_url
 from nfvportal.settings import _database
-from nfvportal.supervise.backups import backup_read, backup_write
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import wait_for_url
 from tests.support.external_servers import pgbouncer, query, tls_postgres
 
 pytestmark = pytest.mark.slow
@@ -67,7 +67,7 @@ def test_backup_and_restore_over_tls_keep_passwords_off_command_lines(url, paths
 @pytest.mark.parametrize("has_old_client", [False, True])
 def test_without_a_suitable_client_the_package_is_named(url, paths, monkeypatch, tmp_path, has_old_client):
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr("nfvportal.supervise.postgres.SYSTEM_FOLDERS", tmp_path)
+    monkeypatch.setattr("nfvportal.server.postgres.SYSTEM_FOLDERS", tmp_path)
     for name in ("pg_dump", "psql") if has_old_client else ():
         (tmp_path / name).write_text(f"#!/bin/sh\necho '{name} (PostgreSQL) 9.6.24'\n")
         (tmp_path / name).chmod(0o755)

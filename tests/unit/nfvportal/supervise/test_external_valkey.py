@@ -9,9 +9,10 @@ from urllib.parse import quote
 import pytest
 from kombu import Connection
 
-from nfvportal.supervise import valkey
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.workers.broker import broker_settings
+from nfvportal.environment.valkey_url import valkey_url_verified
+from nfvportal.portal.base.broker import broker_settings
+from nfvportal.server import valkey
+from nfvportal.server.errors import SuperviseError
 from tests.support.external_servers import PASSWORD, tls_redis
 from tests.support.waiting import PATIENCE_S
 
@@ -30,9 +31,9 @@ from channels.layers import get_channel_layer
 from django.conf import settings
 from django.core.cache import cache
 from nfvportal.celery import app
-from nfvportal.health import heartbeats
-from nfvportal.live import publish
-from nfvportal.supervise.valkey import wait_for_url
+from nfvportal.portal.runtime.health import heartbeats
+from nfvportal.portal.web.live import publish
+from nfvportal.server.valkey import wait_for_url
 
 def broker(connect):
     with connect() as connection:
@@ -95,7 +96,7 @@ def test_every_client_verifies_the_server(server, given, expected):
 )
 def test_start_names_what_waiting_cannot_fix(server, given, expected):
     with pytest.raises(SuperviseError, match=expected):
-        valkey.wait_for_url(valkey.valkey_url_verified(url_of(server, **given)), PATIENCE_S)
+        valkey.wait_for_url(valkey_url_verified(url_of(server, **given)), PATIENCE_S)
 
 
 @pytest.mark.parametrize(
@@ -107,7 +108,7 @@ def test_start_names_what_waiting_cannot_fix(server, given, expected):
     ],
 )
 def test_explicit_options_mean_the_same_to_both_libraries(server, options):
-    url = valkey.valkey_url_verified(url_of(server, "localhost", options))
+    url = valkey_url_verified(url_of(server, "localhost", options))
     valkey.wait_for_url(url, 0)
     given = broker_settings(url)
     with Connection(given["broker_url"], ssl=given["broker_use_ssl"]) as broker:
@@ -117,4 +118,4 @@ def test_explicit_options_mean_the_same_to_both_libraries(server, options):
 @pytest.mark.parametrize("option", ["ssl_cert_reqs=yes", "ssl_check_hostname=maybe"])
 def test_unknown_values_are_rejected(option):
     with pytest.raises(ValueError, match=option.partition("=")[0]):
-        valkey.valkey_url_verified(f"rediss://127.0.0.1/0?{option}")
+        valkey_url_verified(f"rediss://127.0.0.1/0?{option}")

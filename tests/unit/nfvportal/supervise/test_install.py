@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from django.core.management.base import CommandError
 
-from nfvportal.supervise.management.commands.install import Command
+from nfvportal.server.management.commands.install import Command
 
 
 def test_an_update_replaces_workers_before_those_who_send_them_tasks(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,17 +9,17 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.listeners import tcp_listen, unix_listen
-from nfvportal.supervise.locks import process_is_alive, supervisor_lock, supervisor_pid
-from nfvportal.supervise.paths import Paths
+from nfvportal.environment.paths import Paths
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.listeners import tcp_listen, unix_listen
+from nfvportal.server.locks import process_is_alive, supervisor_lock, supervisor_pid
 from tests.support.waiting import wait_until
 
 HOLDER = """
 import sys
 from pathlib import Path
-from nfvportal.supervise.locks import supervisor_lock
-from nfvportal.supervise.paths import Paths
+from nfvportal.server.locks import supervisor_lock
+from nfvportal.environment.paths import Paths
 supervisor_lock(Paths(state=Path(sys.argv[1]), run=Path(sys.argv[1])))
 print("held", flush=True)
 sys.stdin.read()

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.conf import layout
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.keys import keys_ensure
-from nfvportal.supervise.paths import RUN_DIR_MAX_BYTES, Paths
+from nfvportal.common import layout
+from nfvportal.environment.paths import RUN_DIR_MAX_BYTES, Paths
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.keys import keys_ensure
 from tests import CHECKOUT
 
 SOCKET_PATH_MAX_BYTES = 107

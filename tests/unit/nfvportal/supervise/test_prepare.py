@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from django.contrib.auth.models import User
 
-from nfvportal.supervise.prepare import admin_ensure
+from nfvportal.server.prepare import admin_ensure
 
 
 @pytest.mark.django_db

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from django.core.management.base import CommandError
 
-from nfvportal.supervise.children import ProcessSpec
-from nfvportal.supervise.management.commands.install import Command
-from nfvportal.supervise.supervisor import Supervisor
+from nfvportal.server.children import ProcessSpec
+from nfvportal.server.management.commands.install import Command
+from nfvportal.server.supervisor import Supervisor
 
 # Ends only after its progress line was seen: the test creates the file when it sees the line.
 TASK = """

@@ -6,7 +6,7 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.db import OperationalError
 
-from nfvportal.supervise.management.commands import purge
+from nfvportal.server.management.commands import purge
 
 
 @pytest.mark.parametrize(

@@ -10,13 +10,13 @@ import psycopg2
 import pytest
 import redis
 
-from nfvportal.supervise.children import Child
-from nfvportal.supervise.errors import SuperviseError
-from nfvportal.supervise.leftovers import processes_in
-from nfvportal.supervise.paths import Paths
-from nfvportal.supervise.postgres import Postgres, binaries_find, fallback_folder, postgres_plan
-from nfvportal.supervise.processes import postgres_spec, valkey_spec
-from nfvportal.supervise.valkey import valkey_answers, valkey_find
+from nfvportal.environment.paths import Paths
+from nfvportal.server.children import Child
+from nfvportal.server.errors import SuperviseError
+from nfvportal.server.leftovers import processes_in
+from nfvportal.server.postgres import Postgres, binaries_find, fallback_folder, postgres_plan
+from nfvportal.server.processes import postgres_spec, valkey_spec
+from nfvportal.server.valkey import valkey_answers, valkey_find
 from tests.support.waiting import wait_until
 
 
@@ -88,7 +88,7 @@ def test_postgres_starts_although_its_old_process_id_now_belongs_to_another(
 def test_root_drops_to_a_real_user_where_namespaces_are_forbidden(
     paths: Paths, children: list[Child], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("nfvportal.supervise.postgres.NAMESPACE", ("false",))
+    monkeypatch.setattr("nfvportal.server.postgres.NAMESPACE", ("false",))
     base = fallback_folder(paths)
     try:
         dropped = postgres_plan(paths, {})
@@ -129,7 +129,7 @@ def test_data_of_another_major_version_are_refused_untouched(postgres: Postgres)
 
 def test_missing_system_server_says_what_to_install(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr("nfvportal.supervise.postgres.SYSTEM_FOLDERS", tmp_path)
+    monkeypatch.setattr("nfvportal.server.postgres.SYSTEM_FOLDERS", tmp_path)
     for find in (binaries_find, valkey_find):
         with pytest.raises(SuperviseError, match=r"NFV_SYSTEM_SERVICES=1, but no|neither valkey-server"):
             find({"NFV_SYSTEM_SERVICES": "1"})

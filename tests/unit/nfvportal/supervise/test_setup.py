@@ -59,7 +59,7 @@ def test_set_up_script_needs_the_standard_library_only() -> None:
         "import runpy, sys; runpy.run_path(sys.argv[1], run_name='checked');"
         "print(*{name.split('.')[0] for name in sys.modules})"
     )
-    script = CHECKOUT / "nfvportal" / "supervise" / "setup.py"
+    script = CHECKOUT / "nfvportal" / "server" / "setup.py"
     answer = subprocess.run(
         [sys.executable, "-I", "-S", "-c", code, str(script)], check=True, text=True, capture_output=True
     )
@@ -76,7 +76,7 @@ def test_make_help_lists_every_target() -> None:
 
 def load_setup() -> ModuleType:
     spec = importlib.util.spec_from_file_location(
-        "setup_script", CHECKOUT / "nfvportal" / "supervise" / "setup.py"
+        "setup_script", CHECKOUT / "nfvportal" / "server" / "setup.py"
     )
     assert spec is not None
     assert spec.loader is not None
@@ -193,7 +193,7 @@ def test_failed_step_shows_the_end_of_what_it_said() -> None:
 
 def test_wrong_use_is_told() -> None:
     answer = subprocess.run(
-        ["sh", str(CHECKOUT / "nfvportal" / "supervise" / "setup.sh"), "nonsense"],
+        ["sh", str(CHECKOUT / "nfvportal" / "server" / "setup.sh"), "nonsense"],
         text=True,
         capture_output=True,
     )

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from nfvportal.supervise.children import Child, ProcessSpec, restart_delay_s
-from nfvportal.supervise.errors import StopRequested, SuperviseError
-from nfvportal.supervise.janitor import group_states, listed_groups, live_groups
-from nfvportal.supervise.locks import process_is_alive
-from nfvportal.supervise.supervisor import STOPPED_CHECK_EVERY_S, Supervisor
+from nfvportal.server.children import Child, ProcessSpec, restart_delay_s
+from nfvportal.server.errors import StopRequested, SuperviseError
+from nfvportal.server.janitor import group_states, listed_groups, live_groups
+from nfvportal.server.locks import process_is_alive
+from nfvportal.server.supervisor import STOPPED_CHECK_EVERY_S, Supervisor
 from tests.support.waiting import wait_until
 
 READY = "import sys, time; print('up', flush=True); time.sleep(600)"
@@ -183,7 +183,7 @@ time.sleep(600)
 
 
 def test_large_logs_are_cut(supervisor: Supervisor, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("nfvportal.supervise.supervisor.LOG_SIZE_MAX_BYTES", 10)
+    monkeypatch.setattr("nfvportal.server.supervisor.LOG_SIZE_MAX_BYTES", 10)
     (tmp_path / "big.log").write_text("x" * 11)
     supervisor.tick(time.monotonic())
     assert (tmp_path / "big.log").stat().st_size == 0
@@ -197,8 +197,8 @@ def test_janitor_reads_who_is_left() -> None:
 KILLED = """
 import os, sys, time
 from pathlib import Path
-from nfvportal.supervise.children import ProcessSpec
-from nfvportal.supervise.supervisor import Supervisor
+from nfvportal.server.children import ProcessSpec
+from nfvportal.server.supervisor import Supervisor
 base = Path(sys.argv[1])
 lock_fd = os.open(base / "lock", os.O_RDWR | os.O_CREAT)
 with Supervisor(base, lock_fd, lambda text: None) as supervisor:

@@ -9,7 +9,7 @@ from typing import Any
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
-from nfvportal.supervise.web import Server, server_make
+from nfvportal.server.web import Server, server_make
 from tests.support.web import eventually
 
 

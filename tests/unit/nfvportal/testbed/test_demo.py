@@ -24,16 +24,16 @@ from apps.mptcp.models import Sensor
 from apps.mptcp.specs import traffic_spec as mptcp_traffic_spec
 from apps.wan.models import SitePair
 from apps.wan.services.pairs import pair_delete
-from nfvportal.alarms.models import Alarm
-from nfvportal.inventory.desired_states import marked_reconcile
-from nfvportal.inventory.models import DesiredState, Device, Link, SeedRecord
-from nfvportal.inventory.seeds import seed_demo
-from nfvportal.jobs.models import Job, JobState
 from nfvportal.lab.traffic.flows import parse_endpoints, parse_flows
-from nfvportal.live import publish
 from nfvportal.plugins.registry import registry
-from nfvportal.testbed.demo import demo_reconcile
-from nfvportal.testbed.models import HeavyTraffic
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.demo.demo import demo_reconcile
+from nfvportal.portal.demo.models import HeavyTraffic
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Link, SeedRecord
+from nfvportal.portal.inventory.seeds import seed_demo
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.web.live import publish
 from tests.support.chains import servers_report
 from tests.support.people import token_client
 

@@ -6,13 +6,13 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from nfvportal.audit.models import AuditEntry
-from nfvportal.events.models import Event
-from nfvportal.jobs.kinds import JOB_KINDS
-from nfvportal.jobs.models import Job, JobState
-from nfvportal.jobs.runner import run_job
 from nfvportal.lab.faults import FAULT_KINDS
 from nfvportal.lab.topology import list_topologies
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.jobs.kinds import JOB_KINDS
+from nfvportal.portal.jobs.models import Job, JobState
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.people import token_client
 
 pytestmark = pytest.mark.django_db

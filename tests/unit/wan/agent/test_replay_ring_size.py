@@ -3,7 +3,7 @@
 import pytest
 
 from apps.wan.agent.links.replay_ring import KEEP_S, MIN_BLOCKS, block_count
-from nfvportal.plane.packet_ring import BLOCK_BYTES
+from nfvportal.datapath.plane.packet_ring import BLOCK_BYTES
 
 
 @pytest.mark.parametrize("rate_bps", [0, 10**6, 2 * 10**7, 10**8, 5 * 10**8, 10**9])

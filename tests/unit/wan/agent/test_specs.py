@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_pair_spec, parse_settings
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, HOST, PROXY, changed
 
 LINK, SUBNET, ADDRESS = ("links", 0), ("virtual_subnets", 0), ("addresses", 0)

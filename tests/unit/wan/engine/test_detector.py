@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from apps.wan.engine.bulk_sending import Bulk
 from apps.wan.engine.detector import Action, Detector, DetectorConfig, LinkDown, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
-from nfvportal.lib.probe_exchange import ProbeHeard
+from nfvportal.common.probe_exchange import ProbeHeard
 
 INTERVAL_S = 0.01
 SMALL = DetectorConfig(

@@ -3,8 +3,8 @@
 import pytest
 
 from apps.wan.engine.path_mtu import PathMtu
-from nfvportal.lib.probe_codec import HEADER_BYTES, PROBE_BYTES
-from nfvportal.lib.probe_exchange import ProbeExchange, Start
+from nfvportal.common.probe_codec import HEADER_BYTES, PROBE_BYTES
+from nfvportal.common.probe_exchange import ProbeExchange, Start
 
 INTERVAL_S = 0.01
 

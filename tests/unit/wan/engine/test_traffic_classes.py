@@ -3,7 +3,7 @@
 import pytest
 
 from apps.wan.engine.traffic_classes import CLASSES, HIGHEST, parse_match, ranges_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 def test_classes_share_out_a_link_and_no_packet_belongs_to_two() -> None:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from random import Random
 
 from apps.wan.engine.detector import Action, DataReceived, Detector, DetectorConfig, LinkDown
-from nfvportal.lib.probe_exchange import ProbeExchange, Start
+from nfvportal.common.probe_exchange import ProbeExchange, Start
 
 STEP_S = 0.001
 RATE_BPS = 50e6

@@ -7,9 +7,9 @@ from typing import Final
 from apps.chains.agent.classifier.attachment.programs import ip_rows
 from apps.chains.agent.classifier.attachment.spec import Attachment
 from apps.chains.agent.shared.interfaces import unfitness
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import require_program
-from nfvportal.linux.netlink import Netlink
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import require_program
+from nfvportal.datapath.linux.netlink import Netlink
 
 _CAPABILITIES: Final = {"CAP_NET_ADMIN": 12, "CAP_NET_RAW": 13}
 

@@ -11,10 +11,10 @@ from typing import Final
 
 from apps.chains.agent.classifier.attachment.programs import run
 from nfvportal.agent.files import read_json, replace_json
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.bpf_ingress import has_egress_filter, remove_empty_qdisc
-from nfvportal.linux.netlink import Link, Netlink
-from nfvportal.linux.numbers import DIVERSION_MARKS, FILTER_HANDLES, FILTER_PRIORITY
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.bpf_ingress import has_egress_filter, remove_empty_qdisc
+from nfvportal.datapath.linux.netlink import Link, Netlink
+from nfvportal.datapath.linux.numbers import DIVERSION_MARKS, FILTER_HANDLES, FILTER_PRIORITY
 
 _HANDLE: Final = FILTER_HANDLES[-1]
 _FILTER: Final = f"egress priority {FILTER_PRIORITY} protocol all handle {_HANDLE:#x} bpf".split()

@@ -19,12 +19,12 @@ from apps.chains.agent.classifier.attachment.spec import Attachment
 from apps.chains.agent.shared.interfaces import unfitness
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.guard import Guard
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Link, Netlink
-from nfvportal.linux.nft_state import named_counters
-from nfvportal.linux.nftables import NftTable, has_table
-from nfvportal.linux.syscalls import offloads_on
-from nfvportal.linux.sysctls import read_sysctl
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Link, Netlink
+from nfvportal.datapath.linux.nft_state import named_counters
+from nfvportal.datapath.linux.nftables import NftTable, has_table
+from nfvportal.datapath.linux.syscalls import offloads_on
+from nfvportal.datapath.linux.sysctls import read_sysctl
 
 # The forwarder reports once a second. One late report must not open the bypass.
 LEASE_S: Final = 2.5

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import CommandError, run_program
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import CommandError, run_program
 
 
 @contextmanager

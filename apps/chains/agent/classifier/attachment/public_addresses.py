@@ -10,8 +10,8 @@ from typing import Final
 
 from apps.chains.agent.classifier.attachment.programs import ip_rows, run
 from apps.chains.agent.classifier.attachment.spec import Attachment
-from nfvportal.linux.neighbours import announce_address
-from nfvportal.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
+from nfvportal.datapath.linux.neighbours import announce_address
+from nfvportal.datapath.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
 
 PROTOCOL: Final = str(PUBLIC_ADDRESS_PROTOCOL)
 

@@ -17,8 +17,8 @@ from apps.chains.agent.classifier.attachment.veths import (
     label_of,
 )
 from nfvportal.agent.guard import unwitnessed_drop, witness_chains
-from nfvportal.linux.nftables import DIVERSION_CHAINS, chain, quoted
-from nfvportal.linux.numbers import (
+from nfvportal.datapath.linux.nftables import DIVERSION_CHAINS, chain, quoted
+from nfvportal.datapath.linux.numbers import (
     ANTI_SPOOFING,
     ATTACHMENT_MARK,
     BLOCK_FROM_LAN,

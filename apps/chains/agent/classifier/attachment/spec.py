@@ -7,10 +7,10 @@ from typing import Any, Final
 
 from apps.chains.formats.device_spec import AttachmentSpec
 from nfvportal.agent.ports import RoutedPort
-from nfvportal.inputs.config_text import interface_of
-from nfvportal.inputs.records import read_record
-from nfvportal.lib.checks import list_of
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.checks import list_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.common.inputs.records import read_record
 
 FIELDS: Final = frozenset({"mode", "on_failure", "propagates_link_state"})
 OWN_PREFIX: Final = "nfvc-"

@@ -19,9 +19,9 @@ from typing import Final
 
 from apps.chains.agent.classifier.attachment.programs import run
 from apps.chains.agent.classifier.attachment.spec import OWN_PREFIX
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.netlink import Link, Netlink
-from nfvportal.linux.syscalls import offloads_of, offloads_on, set_interface_up
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netlink import Link, Netlink
+from nfvportal.datapath.linux.syscalls import offloads_of, offloads_on, set_interface_up
 
 LAN_END, INGRESS = f"{OWN_PREFIX}lan", f"{OWN_PREFIX}ingress"
 EGRESS, STACK_END = f"{OWN_PREFIX}egress", f"{OWN_PREFIX}stack"

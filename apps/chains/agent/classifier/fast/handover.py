@@ -17,16 +17,16 @@ from apps.chains.agent.classifier.fast.kernel_entries import (
 from apps.chains.agent.classifier.fast.parking import Parking
 from apps.chains.agent.classifier.fast.routes import RouteRecord
 from apps.chains.engine.packets.protocols import FIN, RST, SYN
-from nfvportal.plane.flow_table import KEY_BYTES, key_hash
-from nfvportal.plane.frame_ring import has_more
-from nfvportal.plane.headers import L3, SEEN_BYTES, read_plain, tcp_flags, write_address, write_port
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.long_frames import HEADERS_MAX
-from nfvportal.plane.memory import add64, load64, net16, store64
-from nfvportal.plane.records import Record, room, word, words
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcmp, memcpy
-from nfvportal.plane.waiting import now_ns
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, key_hash
+from nfvportal.datapath.plane.frame_ring import has_more
+from nfvportal.datapath.plane.headers import L3, SEEN_BYTES, read_plain, tcp_flags, write_address, write_port
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.long_frames import HEADERS_MAX
+from nfvportal.datapath.plane.memory import add64, load64, net16, store64
+from nfvportal.datapath.plane.records import Record, room, word, words
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcmp, memcpy
+from nfvportal.datapath.plane.waiting import now_ns
 
 FLOWS_MAX: Final = 50_000
 LEASE_NS: Final = 2_000_000_000

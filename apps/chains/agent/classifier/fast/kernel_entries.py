@@ -6,12 +6,12 @@ Times are monotonic nanoseconds.
 
 from typing import Final
 
-from nfvportal.plane.frame_ring import sum_of
-from nfvportal.plane.headers import L4, PROTO, UDP, VERSION
-from nfvportal.plane.jit.kernels import inlined
-from nfvportal.plane.memory import load64, store32
-from nfvportal.plane.records import LINE_BYTES, Record, room, word
-from nfvportal.plane.system_calls import memcmp, memcpy
+from nfvportal.datapath.plane.frame_ring import sum_of
+from nfvportal.datapath.plane.headers import L4, PROTO, UDP, VERSION
+from nfvportal.datapath.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.memory import load64, store32
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word
+from nfvportal.datapath.plane.system_calls import memcmp, memcpy
 
 
 class KernelEntry(Record):

@@ -1,11 +1,11 @@
 """Packet headers that the fast path leaves for Python, each with a number. What does not fit is discarded."""
 
-from nfvportal.plane.jit.kernels import inlined
-from nfvportal.plane.long_frames import HEADERS_MAX
-from nfvportal.plane.memory import load64, store64
-from nfvportal.plane.records import Record, room, word
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcpy
+from nfvportal.datapath.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.long_frames import HEADERS_MAX
+from nfvportal.datapath.plane.memory import load64, store64
+from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcpy
 
 
 class Mail(Record):

@@ -8,9 +8,9 @@ survives restarts and new hardware. No host listens to it: a frame that would le
 import struct
 from typing import Final
 
-from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, number_table
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import (
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, number_table
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import (
     load8,
     load16,
     load32,
@@ -22,8 +22,8 @@ from nfvportal.plane.memory import (
     store32,
     store64,
 )
-from nfvportal.plane.records import Record, room, word
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 HOSTS_MAX: Final = 65_536
 _MAC_PREFIX: Final = 0x0E4E  # unicast, locally administered

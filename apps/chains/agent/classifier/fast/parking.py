@@ -5,9 +5,9 @@ An empty queue starts again at its first byte, so light traffic touches little m
 
 from typing import Final
 
-from nfvportal.plane.jit.kernels import inlined
-from nfvportal.plane.memory import add64, load64, store64
-from nfvportal.plane.records import LINE_BYTES, Record, room, word
+from nfvportal.datapath.plane.jit.kernels import inlined
+from nfvportal.datapath.plane.memory import add64, load64, store64
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word
 
 SEGMENTS_MAX: Final = 128
 NOT_DROPPED: Final = 254

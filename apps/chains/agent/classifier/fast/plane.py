@@ -36,20 +36,20 @@ from apps.chains.engine.plane.shim import (
     HEADER_BYTES,
 )
 from apps.chains.formats.device_spec import Stepped
-from nfvportal.plane.bursts import FRAMES_MAX, Burst
-from nfvportal.plane.flow_table import padded
-from nfvportal.plane.frame_ring import (
+from nfvportal.datapath.plane.bursts import FRAMES_MAX, Burst
+from nfvportal.datapath.plane.flow_table import padded
+from nfvportal.datapath.plane.frame_ring import (
     FrameList,
     frame_copy,
     give_back,
     left_off,
     receive,
 )
-from nfvportal.plane.headers import BACK
-from nfvportal.plane.packet_socket import FRAME_MAX, PacketSocket
-from nfvportal.plane.rule_table import RuleTable
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.waiting import Waiter
+from nfvportal.datapath.plane.headers import BACK
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX, PacketSocket
+from nfvportal.datapath.plane.rule_table import RuleTable
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.waiting import Waiter
 
 
 class ClassifierPlane:

@@ -7,11 +7,11 @@ from apps.chains.agent.classifier.fast.routes import RouteRecord, note_packet, r
 from apps.chains.agent.classifier.fast.stand_ins import Workspace, discard_until, piece_for, weigh
 from apps.chains.agent.classifier.fast.tracking import renew_connection
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, STAND_IN, flush
-from nfvportal.plane.headers import BACK, read_plain
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import add64, load64, store8, store64
-from nfvportal.plane.system_calls import memcpy
-from nfvportal.plane.waiting import now_ns
+from nfvportal.datapath.plane.headers import BACK, read_plain
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import add64, load64, store8, store64
+from nfvportal.datapath.plane.system_calls import memcpy
+from nfvportal.datapath.plane.waiting import now_ns
 
 # What ``launch_probes`` does: check flows; end them; or end them and leave NFs unaware of their last packets.
 CHECK, END, END_SILENTLY = range(3)

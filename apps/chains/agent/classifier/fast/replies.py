@@ -8,10 +8,10 @@ from typing import Final
 
 from apps.chains.agent.classifier.fast.next_hops import source_digest
 from apps.chains.engine.packets.replies import ORIGINAL_BYTES
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import add64, load64, store64
-from nfvportal.plane.records import Record, room, word, words
-from nfvportal.plane.system_calls import memcpy
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import add64, load64, store64
+from nfvportal.datapath.plane.records import Record, room, word, words
+from nfvportal.datapath.plane.system_calls import memcpy
 
 ALL_PER_S, ALL_BURST = 1000, 400
 SENDER_PER_S, SENDER_BURST = 200, 200

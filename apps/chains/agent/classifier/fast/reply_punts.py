@@ -8,11 +8,11 @@ from apps.chains.agent.classifier.fast.stand_ins import Workspace
 from apps.chains.agent.fast.exits import REPLY, id_of
 from apps.chains.engine.packets.replies import REJECTION, Reply
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, REPLY_LENGTH_AT, REPLY_PAYLOAD_AT
-from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.memory import load8, load64, net16, store64
-from nfvportal.plane.records import Record, room, word
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcpy
+from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.memory import load8, load64, net16, store64
+from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcpy
 
 _IS_REPLY: Final = 4  # in ``punted_flags``, after the flags of ``stacking``
 

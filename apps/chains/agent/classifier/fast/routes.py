@@ -39,13 +39,22 @@ from apps.chains.engine.plane.shim import (
 )
 from apps.chains.engine.streams.segments import MP_JOIN, MPTCP_KIND
 from apps.chains.formats.device_spec import BUCKETS_MAX, Stepped
-from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, key_crc
-from nfvportal.plane.headers import ASKED, L4, PROTO, VERSION, header_bytes, tcp_flags
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import add64, load8, load32, load64, net16, store64, store_net16, store_net32
-from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
-from nfvportal.plane.rule_table import rule_value
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, key_crc
+from nfvportal.datapath.plane.headers import ASKED, L4, PROTO, VERSION, header_bytes, tcp_flags
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import (
+    add64,
+    load8,
+    load32,
+    load64,
+    net16,
+    store64,
+    store_net16,
+    store_net32,
+)
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word, words
+from nfvportal.datapath.plane.rule_table import rule_value
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 AS_SEGMENTS, AS_PAYLOAD, AS_HEADERS, AS_PIECES = range(4)
 # Where NFs must release a flow first, the many short ones that they never release are not worth a probe.

@@ -43,14 +43,14 @@ from apps.chains.agent.fast.exits import NIL, REJECT, REPLY, STAND_IN, Out, flus
 from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE, flags_of
 from apps.chains.agent.fast.senders import Sender, queue_frame, send_queued
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PATH_AT, TRAILER_BYTES
-from nfvportal.plane.frame_ring import DONE, frame_at, frame_size, give_back, leave_off, receive
-from nfvportal.plane.headers import IP_BYTES, L3, header_bytes, read_plain
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.long_frames import mss_of, peek_long, read_long, send_long
-from nfvportal.plane.memory import add64, load8, load64, store64
-from nfvportal.plane.records import Record, room, word
-from nfvportal.plane.system_calls import memcpy
-from nfvportal.plane.waiting import now_ns, ready_at, time_us, wait
+from nfvportal.datapath.plane.frame_ring import DONE, frame_at, frame_size, give_back, leave_off, receive
+from nfvportal.datapath.plane.headers import IP_BYTES, L3, header_bytes, read_plain
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.long_frames import mss_of, peek_long, read_long, send_long
+from nfvportal.datapath.plane.memory import add64, load8, load64, store64
+from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.system_calls import memcpy
+from nfvportal.datapath.plane.waiting import now_ns, ready_at, time_us, wait
 
 
 class Side(Record):

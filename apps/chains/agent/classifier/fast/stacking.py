@@ -16,12 +16,12 @@ from apps.chains.agent.classifier.fast.routes import (
 from apps.chains.agent.classifier.fast.stand_ins import Workspace, launch_long, piece_for
 from apps.chains.agent.classifier.fast.tracking import note_request
 from apps.chains.agent.fast.exits import Out
-from nfvportal.plane.headers import BACK, SEEN_BYTES, header_bytes, read_plain, tcp_flags
-from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.long_frames import HEADERS_MAX, OFFLOAD_BYTES, cut_long, mss_of, write_checksum
-from nfvportal.plane.memory import add64, load64, store64
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import memcpy
+from nfvportal.datapath.plane.headers import BACK, SEEN_BYTES, header_bytes, read_plain, tcp_flags
+from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.long_frames import HEADERS_MAX, OFFLOAD_BYTES, cut_long, mss_of, write_checksum
+from nfvportal.datapath.plane.memory import add64, load64, store64
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import memcpy
 
 _IS_LONG, _HAS_DROPS = 2, 8
 

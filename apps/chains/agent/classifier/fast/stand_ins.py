@@ -40,10 +40,19 @@ from apps.chains.engine.plane.shim import (
     PIECE_SEGMENTS_MAX,
     TRAILER_BYTES,
 )
-from nfvportal.plane.flow_table import key_hash
-from nfvportal.plane.headers import L3, PROTO, SEEN_BYTES, TCP, UDP, header_bytes, read_plain, tcp_flags
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.long_frames import (
+from nfvportal.datapath.plane.flow_table import key_hash
+from nfvportal.datapath.plane.headers import (
+    L3,
+    PROTO,
+    SEEN_BYTES,
+    TCP,
+    UDP,
+    header_bytes,
+    read_plain,
+    tcp_flags,
+)
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.long_frames import (
     HEADERS_MAX,
     LONG_MAX,
     OFFLOAD_BYTES,
@@ -54,10 +63,10 @@ from nfvportal.plane.long_frames import (
     read_long,
     write_checksum,
 )
-from nfvportal.plane.memory import add64, load8, load64, store8, store64, store_net32
-from nfvportal.plane.records import Record, room, word, words
-from nfvportal.plane.rule_table import rule_value
-from nfvportal.plane.system_calls import memcpy
+from nfvportal.datapath.plane.memory import add64, load8, load64, store8, store64, store_net32
+from nfvportal.datapath.plane.records import Record, room, word, words
+from nfvportal.datapath.plane.rule_table import rule_value
+from nfvportal.datapath.plane.system_calls import memcpy
 
 # Before each frame, for the NSH header and a bundle's.
 _HEADROOM: Final = 64

@@ -16,12 +16,12 @@ from apps.chains.engine.packets.protocols import ACK, SYN, TCP
 from apps.chains.engine.plane.return_path import opposite_of
 from apps.chains.engine.plane.shim import PATH_MAX
 from apps.chains.formats.device_spec import RULES_MAX
-from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, number_table, padded
-from nfvportal.plane.headers import BACK, tcp_flags
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load8, load64, store64
-from nfvportal.plane.records import Record, room, word
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, number_table, padded
+from nfvportal.datapath.plane.headers import BACK, tcp_flags
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import load8, load64, store64
+from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 # A connection's value has its request's path, and above it the time of its last packet.
 _PATH_BITS: Final = PATH_MAX.bit_length()

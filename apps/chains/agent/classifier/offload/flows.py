@@ -23,8 +23,8 @@ from apps.chains.agent.classifier.offload.kernel import KernelFlows, key_of
 from apps.chains.agent.classifier.offload.leftovers import remove_leftovers
 from apps.chains.agent.classifier.offload.segmenter import ring_takes_offloaded_udp
 from apps.chains.engine.plane.return_path import direction_of, return_number
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 PERIOD_MIN_S, PROBES_PER_S = 0.5, 5000
 # A flow that the chain has not decided is probed again after this time, then after twice as long, up to the period.

@@ -17,8 +17,8 @@ from apps.chains.agent.classifier.offload.segmenter import Segmenter
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.formats.device_spec import PATHS_MAX
-from nfvportal.linux import bpf, bpf_ingress
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.linux import bpf, bpf_ingress
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 _FREE_MIN: Final = 64
 _CLOCK_COUNT: Final = FIRST_LEASE + PATHS_MAX * ROUTES_MAX

@@ -3,8 +3,8 @@
 import logging
 
 from apps.chains.agent.classifier.offload.segmenter import remove_pair
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux import bpf_ingress
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux import bpf_ingress
 
 logger = logging.getLogger(__name__)
 

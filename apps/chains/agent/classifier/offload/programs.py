@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 from apps.chains.agent.classifier.fast.kernel_entries import KernelEntry
 from apps.chains.agent.classifier.offload.segmenter import Segmenter
 from apps.chains.engine.packets.protocols import TCP, UDP
-from nfvportal.linux import bpf_code as op
-from nfvportal.linux.bpf import Instruction
-from nfvportal.linux.bpf_code import Code
-from nfvportal.linux.numbers import ATTACHMENT_MARK
+from nfvportal.datapath.linux import bpf_code as op
+from nfvportal.datapath.linux.bpf import Instruction
+from nfvportal.datapath.linux.bpf_code import Code
+from nfvportal.datapath.linux.numbers import ATTACHMENT_MARK
 
 # Ethernet header without a tag, protocol, side, VLAN tag, then addresses and ports.
 KEY: Final = struct.Struct("=14sBB4s36s")

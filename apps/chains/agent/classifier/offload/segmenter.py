@@ -16,13 +16,13 @@ from typing import Final
 
 from apps.chains.agent.classifier.attachment import veths
 from apps.chains.engine.packets.protocols import TCP
-from nfvportal.linux import bpf, bpf_ingress
-from nfvportal.linux import bpf_code as op
-from nfvportal.linux.bpf_code import Code
-from nfvportal.linux.netlink import Netlink
-from nfvportal.linux.numbers import SEGMENT_MARK
-from nfvportal.linux.syscalls import inside_network, is_interface_up, new_network, set_interface_up
-from nfvportal.plane.packet_ring import ETH_P_ALL, SOL_PACKET
+from nfvportal.datapath.linux import bpf, bpf_ingress
+from nfvportal.datapath.linux import bpf_code as op
+from nfvportal.datapath.linux.bpf_code import Code
+from nfvportal.datapath.linux.netlink import Netlink
+from nfvportal.datapath.linux.numbers import SEGMENT_MARK
+from nfvportal.datapath.linux.syscalls import inside_network, is_interface_up, new_network, set_interface_up
+from nfvportal.datapath.plane.packet_ring import ETH_P_ALL, SOL_PACKET
 
 _PACKET_VNET_HDR, _UDP_SEGMENT = 15, 103
 # linux/bpf.h: helpers, a flag, fields of __sk_buff, and a verdict.

@@ -7,9 +7,9 @@ from weakref import WeakValueDictionary
 
 from apps.chains.agent.shared.interfaces import unfitness
 from apps.chains.formats.device_spec import ApplianceSpec
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.netlink import Link, Netlink
-from nfvportal.linux.syscalls import set_interface_up, write_sysctls
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.netlink import Link, Netlink
+from nfvportal.datapath.linux.syscalls import set_interface_up, write_sysctls
 
 # Probes in a row after which an instance has failed, and after which it has recovered.
 MISSES_MAX, PASSES_MIN = 5, 4

@@ -20,8 +20,8 @@ from apps.chains.agent.hosts.programs.proxy import Announcements, Proxy
 from apps.chains.engine.appliances import TAP
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.formats.device_spec import ApplianceSpec, NfSpec
-from nfvportal.linux.syscalls import offloads_off
-from nfvportal.plane.frame_ring import RingSocket
+from nfvportal.datapath.linux.syscalls import offloads_off
+from nfvportal.datapath.plane.frame_ring import RingSocket
 
 
 class ApplianceHost(Host):

@@ -6,12 +6,12 @@ of the client's last frame to that server, reversed if it is for the client.
 
 from typing import Final
 
-from nfvportal.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get
-from nfvportal.plane.headers import TCP
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import load8, load64, net16, store8, store16, store32, store64
-from nfvportal.plane.records import Record, room, word
-from nfvportal.plane.system_calls import memcpy
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get
+from nfvportal.datapath.plane.headers import TCP
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import load8, load64, net16, store8, store16, store32, store64
+from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.system_calls import memcpy
 
 PAIRS_MAX: Final = 131_072
 INNER_MAC: Final = bytes.fromhex("026e66690001")

@@ -17,9 +17,9 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import ICMP, TCP, UDP
 from apps.chains.engine.packets.resolution import reply_frame, request_frame, resolution_of
 from apps.chains.formats.device_spec import ApplianceSpec
-from nfvportal.linux.descriptors import readable
-from nfvportal.plane.packet_filter import Op, Step, assembled
-from nfvportal.plane.packet_socket import PacketSocket
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.plane.packet_filter import Op, Step, assembled
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 EVERY_S: Final = 0.25
 _PREFIX: Final = bytes.fromhex("026e6670")

@@ -21,12 +21,12 @@ from apps.chains.agent.hosts.appliances.relay_loop import (
 from apps.chains.agent.hosts.base import Fabric, Host
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import Shim, shim_encode
-from nfvportal.plane.bursts import Burst
-from nfvportal.plane.flow_table import SharedFlowTable
-from nfvportal.plane.frame_ring import RingSocket, left_off, skip_frame
-from nfvportal.plane.packet_socket import PacketSocket
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import poll_entries
+from nfvportal.datapath.plane.bursts import Burst
+from nfvportal.datapath.plane.flow_table import SharedFlowTable
+from nfvportal.datapath.plane.frame_ring import RingSocket, left_off, skip_frame
+from nfvportal.datapath.plane.packet_socket import PacketSocket
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import poll_entries
 
 
 class PortRelay:

@@ -13,10 +13,18 @@ from apps.chains.agent.fast.senders import Sender, queue_frame, send_queued
 from apps.chains.agent.fast.slots import NIL, QUESTION, TAKEN, Queue, Slot, answer, fall_asleep, slot_at
 from apps.chains.agent.hosts.appliances.intercept import Intercept, find_pair, restore_header, strip_header
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PATH_AT, PIECE_SEGMENTS_MAX, TRAILER_BYTES
-from nfvportal.plane.frame_ring import DONE, HELD_MAX, frame_at, frame_size, give_back, leave_off, receive
-from nfvportal.plane.headers import SEEN_BYTES, header_bytes, read_plain
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.long_frames import (
+from nfvportal.datapath.plane.frame_ring import (
+    DONE,
+    HELD_MAX,
+    frame_at,
+    frame_size,
+    give_back,
+    leave_off,
+    receive,
+)
+from nfvportal.datapath.plane.headers import SEEN_BYTES, header_bytes, read_plain
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.long_frames import (
     HEADERS_MAX,
     LONG_MAX,
     cut_long,
@@ -25,7 +33,7 @@ from nfvportal.plane.long_frames import (
     read_long,
     send_long,
 )
-from nfvportal.plane.memory import (
+from nfvportal.datapath.plane.memory import (
     add64,
     load8,
     load16,
@@ -35,9 +43,9 @@ from nfvportal.plane.memory import (
     store64,
     store_net32,
 )
-from nfvportal.plane.records import LINE_BYTES, Record, room, word
-from nfvportal.plane.system_calls import POLL_BYTES, POLL_EVENTS_AT, memcpy, ppoll, recv
-from nfvportal.plane.waiting import now_ns
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word
+from nfvportal.datapath.plane.system_calls import POLL_BYTES, POLL_EVENTS_AT, memcpy, ppoll, recv
+from nfvportal.datapath.plane.waiting import now_ns
 
 # What becomes of the queue's packets. A tap gets copies; the last two are for an NF that has failed.
 HAND_OVER, COPY, BYPASS, BLOCK = range(4)

@@ -14,9 +14,9 @@ from typing import Any
 from apps.chains.agent.shared.worker_process import exit_reason
 from apps.chains.engine.nfs.declaration import class_declaration
 from apps.chains.engine.packages.loading import START_WITHIN_S, class_needs, error_text, load_class
-from nfvportal.linux.commands import at_normal_priority
-from nfvportal.linux.syscalls import die_with_parent
-from nfvportal.plane.sources import child_environment
+from nfvportal.datapath.linux.commands import at_normal_priority
+from nfvportal.datapath.linux.syscalls import die_with_parent
+from nfvportal.datapath.plane.sources import child_environment
 
 
 def run_probe(module: str, request: object, *, is_quiet: bool = False) -> dict[str, Any]:

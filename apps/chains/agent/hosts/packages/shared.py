@@ -5,10 +5,10 @@ import marshal
 from collections.abc import Mapping
 from typing import Final
 
-from nfvportal.plane.flow_table import SharedFlowTable
-from nfvportal.plane.frame_ring import PACKET_MAX
-from nfvportal.plane.journal import CHANGES_MAX
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.flow_table import SharedFlowTable
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
+from nfvportal.datapath.plane.journal import CHANGES_MAX
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 from nfvportal.sdk.nf import COUNTERS_MAX
 from nfvportal.sdk.nf_state import ENTRIES_MAX, VALUE_BYTES_MAX
 

@@ -16,7 +16,7 @@ from apps.chains.agent.hosts.packages.probe import allow_time, serve_probe
 from apps.chains.engine.nfs.declaration import class_declaration
 from apps.chains.engine.packages.loading import START_WITHIN_S, load_class, package_entry_points
 from nfvportal.agent.files import replace_text
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 COPY_WITHIN_S: Final = 120.0
 

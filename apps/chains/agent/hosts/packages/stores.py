@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from apps.chains.agent.hosts.packages.store_folders import file_name
 from nfvportal.agent.files import read_json, replace_json
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.store.connection import open_backend
 from nfvportal.sdk.store.contract import (
     Backend,

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from apps.chains.agent.hosts.packages.store_folders import STORE_VIEW
 from apps.chains.agent.hosts.packages.stores import DeviceStoreView
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 from nfvportal.sdk.nf import ViewResult, ViewSource
 
 VIEWS_MAX: Final = 64

@@ -6,8 +6,8 @@ import threading
 from typing import Final
 
 from apps.chains.engine.programs.collector import Collector
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import write_sysctls
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import write_sysctls
 
 logger = logging.getLogger(__name__)
 DATAGRAM_MAX: Final = 65_535

@@ -15,8 +15,8 @@ from apps.chains.agent.fast.streams import Streams, needs_reassembly
 from apps.chains.agent.hosts.programs.ports import FRAME_MIN, MARKER_BYTES, NUMBER_AT, Ports
 from apps.chains.agent.hosts.reassembly.runs import cut_frame
 from apps.chains.engine.plane.shim import PIECE_SEGMENTS_MAX
-from nfvportal.plane.bursts import put_frame, send_frames
-from nfvportal.plane.fifo_identity import (
+from nfvportal.datapath.plane.bursts import put_frame, send_frames
+from nfvportal.datapath.plane.fifo_identity import (
     FIRST,
     INFERRED_DROPS,
     INSIDE_MAX,
@@ -27,15 +27,15 @@ from nfvportal.plane.fifo_identity import (
     give_up,
     leave,
 )
-from nfvportal.plane.frame_ring import DONE as FRAMES_DONE
-from nfvportal.plane.frame_ring import frame_at, frame_size, give_back, leave_off, receive
-from nfvportal.plane.headers import read_plain
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.memory import add64, load16, load64, load_shared, store64, store_net32
-from nfvportal.plane.packet_socket import FRAME_MAX
-from nfvportal.plane.records import LINE_BYTES, Record, room, word, words
-from nfvportal.plane.shared_memory import SharedMemory
-from nfvportal.plane.system_calls import (
+from nfvportal.datapath.plane.frame_ring import DONE as FRAMES_DONE
+from nfvportal.datapath.plane.frame_ring import frame_at, frame_size, give_back, leave_off, receive
+from nfvportal.datapath.plane.headers import read_plain
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.memory import add64, load16, load64, load_shared, store64, store_net32
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word, words
+from nfvportal.datapath.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.system_calls import (
     POLL_BYTES,
     POLL_EVENTS_AT,
     memcmp,
@@ -45,7 +45,7 @@ from nfvportal.plane.system_calls import (
     recv,
     usleep,
 )
-from nfvportal.plane.waiting import now_ns
+from nfvportal.datapath.plane.waiting import now_ns
 
 _TICK_NS: Final = 5_000_000
 # With this many packets inside, those that come out gather for a moment: a wake-up for each costs too much.

@@ -31,8 +31,8 @@ from apps.chains.agent.hosts.reassembly.programs import StreamProxy
 from apps.chains.agent.hosts.reassembly.stage import stage_for
 from apps.chains.engine.plane.bulk import releases_flows
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.linux.realtime import PRECEDENCE
-from nfvportal.plane.fifo_identity import (
+from nfvportal.datapath.linux.realtime import PRECEDENCE
+from nfvportal.datapath.plane.fifo_identity import (
     INSIDE_MAX,
 )
 

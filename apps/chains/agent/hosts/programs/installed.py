@@ -15,9 +15,9 @@ from apps.chains.engine.programs.library import (
     shipped_manifests,
 )
 from apps.chains.engine.programs.manifest import Manifest
-from nfvportal.inputs.text import read_bytes
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import ProgramMissingError, find_program
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import read_bytes
+from nfvportal.datapath.linux.commands import ProgramMissingError, find_program
 
 DEFAULT_FOLDER: Final = "/etc/nfvportal/programs"
 SUFFIXES: Final = (".yaml", ".yml")

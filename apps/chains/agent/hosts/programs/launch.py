@@ -14,10 +14,10 @@ from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.plane.bulk import releases_flows
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
 from apps.chains.engine.programs.templates import render_file
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import SYSTEM_DIRECTORIES, at_normal_priority, find_program
-from nfvportal.linux.confinement import Confinement
-from nfvportal.linux.syscalls import die_with_parent
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import SYSTEM_DIRECTORIES, at_normal_priority, find_program
+from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.linux.syscalls import die_with_parent
 from nfvportal.sdk.nf_parameters import RELEASES_FLOWS
 
 

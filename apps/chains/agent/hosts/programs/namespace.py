@@ -19,10 +19,10 @@ import os
 from typing import Final
 
 from apps.chains.agent.hosts.programs.ports import Ports
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.numbers import CHAIN_INGRESS
-from nfvportal.linux.syscalls import CLONE_NEWNET, offloads_off, unshare, write_sysctls
-from nfvportal.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.numbers import CHAIN_INGRESS
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, offloads_off, unshare, write_sysctls
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX
 
 _SYSCTLS: Final = {
     "net/ipv6/conf/all/disable_ipv6": "1",

@@ -5,11 +5,11 @@ import struct
 import time
 from typing import Final
 
-from nfvportal.linux.descriptors import readable
-from nfvportal.plane.bursts import Burst
-from nfvportal.plane.frame_ring import RingSocket, frame_copy, give_back, receive
-from nfvportal.plane.packet_socket import PacketSocket, lost_between
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.plane.bursts import Burst
+from nfvportal.datapath.plane.frame_ring import RingSocket, frame_copy, give_back, receive
+from nfvportal.datapath.plane.packet_socket import PacketSocket, lost_between
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 FRAME_MIN: Final = 14
 PROBE_WITHIN_S: Final = 0.25

@@ -15,8 +15,8 @@ from apps.chains.agent.hosts.programs.two_sided import is_listening
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Manifest
 from apps.chains.engine.programs.output import Deduplicator, OutputParser
-from nfvportal.linux.descriptors import readable
-from nfvportal.plane.packet_socket import is_listened_to
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.plane.packet_socket import is_listened_to
 
 LINE_BYTES_MAX: Final = 1 << 18
 _LINES_KEPT: Final = 20

@@ -30,11 +30,11 @@ from apps.chains.agent.hosts.programs.ports import FRAME_MIN, Ports
 from apps.chains.engine.fields import Field
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.merging import undeclared_writes
-from nfvportal.linux.descriptors import readable
-from nfvportal.plane.fifo_identity import FIRST, INSIDE_MAX, NEXT, count_other, find, leave
-from nfvportal.plane.frame_ring import frame_copy, left_off, skip_frame
-from nfvportal.plane.packet_socket import FRAME_MAX
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.plane.fifo_identity import FIRST, INSIDE_MAX, NEXT, count_other, find, leave
+from nfvportal.datapath.plane.frame_ring import frame_copy, left_off, skip_frame
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 # Below the second that merges wait, above any pause of this process.
 TIMEOUT_US: Final = 300_000

@@ -23,7 +23,7 @@ from apps.chains.agent.shared.worker_process import exit_reason
 from apps.chains.engine.plane.bulk import releases_flows
 from apps.chains.engine.programs import rule_text
 from apps.chains.engine.programs.manifest import Manifest
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 FOLDER_PREFIX: Final = "rules-"
 # The drop rules that every flow of the running program has met at its start.

@@ -20,7 +20,7 @@ from apps.chains.agent.hosts.programs.process import ProgramProcess
 from apps.chains.agent.hosts.programs.two_sided import TwoSidedSpace
 from apps.chains.agent.hosts.programs.workspace import Configuration, Workspace
 from apps.chains.engine.nfs.alerts import Alert
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 logger = logging.getLogger(__name__)
 TICK_S: Final = 0.25

@@ -14,15 +14,15 @@ from apps.chains.engine.nfs.foreign import foreign_check, nftables_ruleset
 from apps.chains.engine.nfs.nft_rules import counters_of, ruleset_check
 from apps.chains.engine.programs.manifest import Manifest
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import (
     CommandError,
     CommandTimeoutError,
     ProgramMissingError,
     find_program,
     run_command,
 )
-from nfvportal.linux.syscalls import inside_network, new_network
+from nfvportal.datapath.linux.syscalls import inside_network, new_network
 
 _WHERE: Final = re.compile(r"/dev/stdin:(\d+):(\d+)(?:-\d+)?: (?:Error: )?")
 LISTING: Final = ("nft", "-j", "list", "ruleset")

@@ -12,9 +12,9 @@ from typing import Final
 
 from apps.chains.agent.hosts.appliances.intercept import INNER_MAC
 from apps.chains.agent.hosts.programs.namespace import enter_new_network
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import offloads_off, write_sysctls
-from nfvportal.plane.frame_ring import PACKET_MAX, RingSocket
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import offloads_off, write_sysctls
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX, RingSocket
 
 _SIDES: Final = ("lan", "wan")
 _PROXY_SYSCTLS: Final = {

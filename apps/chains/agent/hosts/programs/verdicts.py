@@ -6,9 +6,9 @@ from typing import Final
 
 from apps.chains.agent.hosts.base import STILL_S
 from apps.chains.agent.hosts.programs.ports import FRAME_MIN, Ports
-from nfvportal.linux.descriptors import readable
-from nfvportal.plane.fifo_identity import INSIDE_MAX
-from nfvportal.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.plane.fifo_identity import INSIDE_MAX
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX
 
 TIMEOUT_S: Final = 3.0
 

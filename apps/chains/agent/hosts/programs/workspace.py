@@ -16,7 +16,7 @@ from apps.chains.agent.hosts.programs.live import params_digest
 from apps.chains.agent.hosts.programs.rule_files import FOLDER_PREFIX, RuleRequest, prepare_rules
 from apps.chains.engine.programs.manifest import Manifest
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 # In the server's state folder.
 PROGRAMS, RULE_SETS = "programs", "rule-sets"

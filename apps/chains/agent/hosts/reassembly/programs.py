@@ -20,11 +20,11 @@ from apps.chains.agent.hosts.reassembly.stage import StreamStage
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.shim import PIECE_SEGMENTS_MAX
 from apps.chains.engine.streams.connection import Connection
-from nfvportal.linux.descriptors import readable
-from nfvportal.plane.fifo_identity import NEXT, OVERTAKEN
-from nfvportal.plane.flow_table import address_of
-from nfvportal.plane.frame_ring import HELD_MAX
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.plane.fifo_identity import NEXT, OVERTAKEN
+from nfvportal.datapath.plane.flow_table import address_of
+from nfvportal.datapath.plane.frame_ring import HELD_MAX
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 BATCH: Final = 128
 # Runs that go in before the next marker.

@@ -14,8 +14,8 @@ from apps.chains.agent.fast.streams import Streams, needs_reassembly
 from apps.chains.engine.packets.protocols import ACK, PSH
 from apps.chains.engine.streams.plain_tcp import PAYLOAD_MAX
 from apps.chains.engine.streams.segments import MPTCP_KIND
-from nfvportal.plane.flow_table import KEY_BYTES, flow_find
-from nfvportal.plane.headers import (
+from nfvportal.datapath.plane.flow_table import KEY_BYTES, flow_find
+from nfvportal.datapath.plane.headers import (
     IP_BYTES,
     L3,
     L4,
@@ -27,11 +27,11 @@ from nfvportal.plane.headers import (
     tcp_flags,
     tcp_option,
 )
-from nfvportal.plane.jit.kernels import compiled, inlined
-from nfvportal.plane.long_frames import HEADERS_MAX, cut_long, has_bare_ip, write_checksum
-from nfvportal.plane.memory import load8, load64, load_shared, net16, net32, store64, store_net16
-from nfvportal.plane.packet_socket import FRAME_MAX
-from nfvportal.plane.system_calls import memcmp, memcpy
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
+from nfvportal.datapath.plane.long_frames import HEADERS_MAX, cut_long, has_bare_ip, write_checksum
+from nfvportal.datapath.plane.memory import load8, load64, load_shared, net16, net32, store64, store_net16
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.system_calls import memcmp, memcpy
 
 _RUN_BYTES_MAX, _LOOK_AHEAD = 65_535, 64
 # Subtype and flags of the option DSS.

@@ -15,9 +15,9 @@ from apps.chains.engine.nfs.alerts import TokenBucket, subflow_fields
 from apps.chains.engine.streams.connection import Connection
 from apps.chains.engine.streams.reassembler import BLOCKED_FLOWS_MAX, Limits, Reassembler
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.plane.flow_table import address_of, number_table
-from nfvportal.plane.packet_socket import FRAME_MAX
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.flow_table import address_of, number_table
+from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 REPORT_EVERY_S: Final = 0.5
 # Blocks beyond this rate stay on the device.

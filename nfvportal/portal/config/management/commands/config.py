@@ -8,19 +8,19 @@ from typing import Any
 
 from django.core.management.base import BaseCommand, CommandError
 
-from nfvportal.config.bundle import bundle_read, files_in
-from nfvportal.config.render import FORMATS, document_text
-from nfvportal.config.schema import config_schema
-from nfvportal.config.services import config_apply, config_export
-from nfvportal.config.terminal import (
+from nfvportal.common.inputs.documents import DOCUMENT_MAX_BYTES, write_document
+from nfvportal.common.inputs.values import split_list
+from nfvportal.portal.config.bundle import bundle_read, files_in
+from nfvportal.portal.config.render import FORMATS, document_text
+from nfvportal.portal.config.schema import config_schema
+from nfvportal.portal.config.services import config_apply, config_export
+from nfvportal.portal.config.terminal import (
     EXIT_DIFFERENCES,
     command_actor,
     command_errors,
     outcome_report,
     status_line,
 )
-from nfvportal.inputs.documents import DOCUMENT_MAX_BYTES, write_document
-from nfvportal.inputs.values import split_list
 
 
 class Command(BaseCommand):

@@ -4,9 +4,9 @@ from typing import Any
 
 from rest_framework import serializers
 
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.services import EDITABLE
-from nfvportal.rest.strict import StrictModelSerializer
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.services import EDITABLE
+from nfvportal.portal.web.rest.strict import StrictModelSerializer
 
 
 def _help(name: str) -> str:

@@ -2,7 +2,7 @@
 
 from rest_framework.routers import SimpleRouter
 
-from nfvportal.netbox.api.views import SourceViewSet
+from nfvportal.portal.config.netbox.api.views import SourceViewSet
 
 router = SimpleRouter(use_regex_path=False)
 router.register("sources", SourceViewSet, basename="netbox-source")

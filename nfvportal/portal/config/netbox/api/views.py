@@ -10,16 +10,16 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
-from nfvportal.config.api.serializers import ConfigRunSerializer
-from nfvportal.config.api.views import run_accepted
-from nfvportal.config.models import RunAction
-from nfvportal.netbox.api.serializers import NetBoxSourceSerializer
-from nfvportal.netbox.imports import import_start
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.services import source_delete, source_save
-from nfvportal.rest.permissions import AdminOnly
-from nfvportal.rest.strict import check_filters
-from nfvportal.rest.views import EditViewSet
+from nfvportal.portal.config.api.serializers import ConfigRunSerializer
+from nfvportal.portal.config.api.views import run_accepted
+from nfvportal.portal.config.models import RunAction
+from nfvportal.portal.config.netbox.api.serializers import NetBoxSourceSerializer
+from nfvportal.portal.config.netbox.imports import import_start
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.services import source_delete, source_save
+from nfvportal.portal.web.rest.permissions import AdminOnly
+from nfvportal.portal.web.rest.strict import check_filters
+from nfvportal.portal.web.rest.views import EditViewSet
 
 
 class SourceViewSet(EditViewSet):

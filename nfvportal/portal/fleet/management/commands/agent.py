@@ -7,10 +7,10 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
 from nfvportal.agent.signatures import SIGNATURE_MAX_BYTES
-from nfvportal.inputs.text import read_text
-from nfvportal.inventory.agent_archive import agent_archive, agent_sha256
-from nfvportal.inventory.agent_signatures import signature_store
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import read_text
+from nfvportal.portal.fleet.agent_archive import agent_archive, agent_sha256
+from nfvportal.portal.fleet.agent_signatures import signature_store
 
 
 class Command(BaseCommand):

@@ -6,7 +6,7 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from nfvportal.inventory.seeds import seed_demo, seeds_forget
+from nfvportal.portal.inventory.seeds import seed_demo, seeds_forget
 
 
 class Command(BaseCommand):

@@ -1,4 +1,4 @@
-"""The module that Django loads for the ``ENGINE`` ``nfvportal.servers.database``."""
+"""The module that Django loads for the ``ENGINE`` ``nfvportal.portal.runtime.servers.database``."""
 
 import os
 from typing import Any, Final
@@ -6,7 +6,7 @@ from typing import Any, Final
 import psycopg2
 from django.db.backends.postgresql import base
 
-from nfvportal.servers.database.pooling import SharedSessionError, session_check
+from nfvportal.portal.runtime.servers.database.pooling import SharedSessionError, session_check
 
 # With these, PostgreSQL ends the sessions of a portal server that vanished after 15 s instead of two hours. Keepalive
 # probes cover an idle session, the user timeout one with an unacknowledged response. Unix sockets ignore them.

@@ -6,5 +6,5 @@ from django.apps import AppConfig
 class StorageConfig(AppConfig):
     """Registers the app under its short label."""
 
-    name = "nfvportal.servers.storage"
+    name = "nfvportal.portal.runtime.servers.storage"
     label = "storage"

@@ -7,8 +7,8 @@ from django.conf import settings
 from django.core.files import File
 from django.core.files.storage import FileSystemStorage, Storage
 
-from nfvportal.servers.keys import has_several_servers
-from nfvportal.servers.storage.database import DatabaseStorage
+from nfvportal.portal.runtime.servers.keys import has_several_servers
+from nfvportal.portal.runtime.servers.storage.database import DatabaseStorage
 
 
 class LocalStorage(FileSystemStorage):

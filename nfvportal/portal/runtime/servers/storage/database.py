@@ -9,8 +9,8 @@ from django.core.files import File
 from django.core.files.storage import Storage
 from django.db import transaction
 
-from nfvportal.servers.storage.models import FileChunk, StoredFile
-from nfvportal.servers.storage.readers import PositionReader
+from nfvportal.portal.runtime.servers.storage.models import FileChunk, StoredFile
+from nfvportal.portal.runtime.servers.storage.readers import PositionReader
 
 CHUNK_BYTES: Final = 1 << 20
 

@@ -7,9 +7,9 @@ from typing import BinaryIO
 from django.core.files import File
 from django.core.files.storage import FileSystemStorage, Storage, storages
 
-from nfvportal.servers.storage.backends import AutomaticStorage, LocalStorage
-from nfvportal.servers.storage.database import DatabaseStorage
-from nfvportal.servers.storage.readers import PositionReader
+from nfvportal.portal.runtime.servers.storage.backends import AutomaticStorage, LocalStorage
+from nfvportal.portal.runtime.servers.storage.database import DatabaseStorage
+from nfvportal.portal.runtime.servers.storage.readers import PositionReader
 
 
 def storage_current() -> Storage:

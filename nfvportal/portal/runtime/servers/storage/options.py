@@ -7,9 +7,9 @@ from typing import Any, Final
 from django.core.exceptions import ImproperlyConfigured
 
 BACKENDS: Final = {
-    "auto": "nfvportal.servers.storage.backends.AutomaticStorage",
-    "local": "nfvportal.servers.storage.backends.LocalStorage",
-    "database": "nfvportal.servers.storage.database.DatabaseStorage",
+    "auto": "nfvportal.portal.runtime.servers.storage.backends.AutomaticStorage",
+    "local": "nfvportal.portal.runtime.servers.storage.backends.LocalStorage",
+    "database": "nfvportal.portal.runtime.servers.storage.database.DatabaseStorage",
     "s3": "storages.backends.s3.S3Storage",
 }
 # By default django-storages keeps a whole file in memory while it is read.

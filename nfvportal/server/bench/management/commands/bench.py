@@ -8,11 +8,11 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from nfvportal.bench.results import result_write
-from nfvportal.bench.rows import BenchOptions, format_table
-from nfvportal.bench.suites import NEEDS_CHECKOUT, SUITES, suite_run
-from nfvportal.conf.layout import IS_CHECKOUT
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.layout import IS_CHECKOUT
+from nfvportal.server.bench.results import result_write
+from nfvportal.server.bench.rows import BenchOptions, format_table
+from nfvportal.server.bench.suites import NEEDS_CHECKOUT, SUITES, suite_run
 
 
 class Command(BaseCommand):

@@ -6,9 +6,9 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
-from nfvportal.bench.results import result_read
-from nfvportal.bench.suites import NEEDS_CHECKOUT
-from nfvportal.conf.layout import COMMAND, IS_CHECKOUT
+from nfvportal.common.layout import COMMAND, IS_CHECKOUT
+from nfvportal.server.bench.results import result_read
+from nfvportal.server.bench.suites import NEEDS_CHECKOUT
 
 
 class Command(BaseCommand):

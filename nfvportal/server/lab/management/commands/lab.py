@@ -10,10 +10,10 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.client import LabClient, LabRefused, LabUnavailable
 from nfvportal.lab.faults import FAULT_KINDS
 from nfvportal.lab.topology import list_topologies, load_topology
-from nfvportal.lib.errors import InvalidInputError
 
 
 class Command(BaseCommand):

@@ -11,8 +11,8 @@ from dataclasses import replace
 
 from apps.chains.engine.appliances import BARRIER, BRIDGE, as_planned
 from apps.chains.engine.chain import NfInstance, ServiceTime
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import inside_network, new_network, write_sysctls
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, write_sysctls
 from tests.device.chains.agent.attachment.box import DENIED_PORT, ROUTER, UPLINK
 from tests.device.chains.agent.rack_chains import chain_of
 from tests.device.in_namespace import ip

@@ -13,10 +13,10 @@ from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.packets.resolution import request_frame
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.programs.library import read_manifest, shipped_manifests
+from nfvportal.datapath.linux.descriptors import readable
+from nfvportal.datapath.linux.syscalls import inside_network
+from nfvportal.datapath.plane.packet_socket import PacketSocket, received_by
 from nfvportal.lab.bring_up import require_tools
-from nfvportal.linux.descriptors import readable
-from nfvportal.linux.syscalls import inside_network
-from nfvportal.plane.packet_socket import PacketSocket, received_by
 from tests.device.chains.agent.appliances.bed import (
     FILE,
     FILE_DIGEST,

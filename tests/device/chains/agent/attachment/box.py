@@ -22,8 +22,8 @@ from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.formats.device_spec import SPLIT_BY
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
 from tests.device.chains.agent.rack_chains import in_sequence
 from tests.device.in_namespace import ip
 from tests.support.journal import journal_of

@@ -1,7 +1,7 @@
 """A machine with two NICs, and the NFs of its usual chain."""
 
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import offloads_of
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import offloads_of
 from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, DENIED_PORT
 from tests.device.in_namespace import ip, ip_json
 

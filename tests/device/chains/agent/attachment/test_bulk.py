@@ -10,7 +10,7 @@ import pytest
 
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.packets.frame_builder import build_frame
-from nfvportal.linux.syscalls import CLONE_NEWNET, CLONE_NEWUSER, inside_network, unshare
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, CLONE_NEWUSER, inside_network, unshare
 from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6, running_box
 from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
 from tests.device.chains.agent.attachment.offloading import (

@@ -8,9 +8,9 @@ import pytest
 
 from apps.chains.agent.classifier.attachment.checks import machine_check
 from apps.chains.agent.classifier.attachment.spec import parse_attachment
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux import commands
-from nfvportal.linux.netlink import Netlink
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux import commands
+from nfvportal.datapath.linux.netlink import Netlink
 from tests.device.in_namespace import in_namespace, ip
 
 SPEC = {"mode": "transparent", "ingress": "lan0", "egress": "wan0"}

@@ -3,8 +3,8 @@
 import pytest
 
 from apps.chains.agent.classifier.attachment.rules import TABLE
+from nfvportal.datapath.linux.commands import run_command
 from nfvportal.lab.bring_up import require_tools
-from nfvportal.linux.commands import run_command
 from tests.device.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.lab.bring_up import require_tools
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,

@@ -4,7 +4,7 @@ import random
 from dataclasses import replace
 from pathlib import Path
 
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import SERVER, running_box
 from tests.device.chains.agent.attachment.offloading import (
     FIREWALL,  # a fixture

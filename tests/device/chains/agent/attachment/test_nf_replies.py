@@ -18,8 +18,8 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.replies import REJECTION, reply_frame
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.profiles import ActionProfile, Flag
+from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.lab.bring_up import require_tools
-from nfvportal.linux.syscalls import inside_network
 from tests import CHECKOUT
 from tests.device.chains.agent.attachment.box import (
     CLIENT,

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import inside_network
+from nfvportal.datapath.plane.packet_socket import enlarge_buffers
 from nfvportal.lab.bring_up import require_tools
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import inside_network
-from nfvportal.plane.packet_socket import enlarge_buffers
 from tests.device.chains.agent.attachment.box import (
     DENIED_PORT,
     OPEN_PORT,

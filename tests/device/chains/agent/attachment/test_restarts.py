@@ -9,7 +9,7 @@ from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Copy, Nf, Parallel
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import (
     CLIENT,
     CLIENT_6,

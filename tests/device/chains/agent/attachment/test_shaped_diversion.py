@@ -10,8 +10,8 @@ from apps.chains.agent.classifier.attachment.kernel import AttachmentKernel
 from apps.chains.agent.classifier.attachment.spec import Attachment
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
-from nfvportal.linux.nftables import chain, nft
-from nfvportal.linux.numbers import QUEUE_INGRESS
+from nfvportal.datapath.linux.nftables import chain, nft
+from nfvportal.datapath.linux.numbers import QUEUE_INGRESS
 from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.support.waiting import PATIENCE_S
 

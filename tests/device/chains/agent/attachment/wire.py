@@ -8,10 +8,10 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.return_path import functions_back
-from nfvportal.linux.syscalls import inside_network, offloads_off
-from nfvportal.plane.offloads import HEADER, NEEDS_CHECKSUM, Offload
-from nfvportal.plane.packet_ring import SOL_PACKET
-from nfvportal.plane.packet_socket import PacketSocket, enlarge_buffers
+from nfvportal.datapath.linux.syscalls import inside_network, offloads_off
+from nfvportal.datapath.plane.offloads import HEADER, NEEDS_CHECKSUM, Offload
+from nfvportal.datapath.plane.packet_ring import SOL_PACKET
+from nfvportal.datapath.plane.packet_socket import PacketSocket, enlarge_buffers
 from tests.support.waiting import wait_until
 
 PACKET_VNET_HDR = 15

@@ -14,7 +14,7 @@ from apps.chains.agent.server.versions import remove_unused, with_versions
 from apps.chains.engine.packages.loading import action_profile
 from apps.chains.formats.device_spec import NfSpec
 from apps.chains.formats.plan_json import profile_to_json
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.nf import Profile
 from tests.unit.chains.agent.packages.package_bench import GOOD, Bench
 

@@ -8,7 +8,7 @@ import pytest
 from apps.chains.agent.hosts.programs.installed import device_manifests
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
-from nfvportal.linux.realtime import PRECEDENCE
+from nfvportal.datapath.linux.realtime import PRECEDENCE
 from tests.device.chains.agent.attachment.box import SERVER, running_box, specs_of
 from tests.device.chains.agent.foreign_bed import OPEN, with_tool
 from tests.device.chains.agent.programs.program_chain import program_chain

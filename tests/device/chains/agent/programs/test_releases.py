@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from apps.chains.engine.programs.library import read_manifest
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.device.chains.agent.programs.program_chain import passes_probe
 from tests.support.waiting import wait_until

@@ -15,9 +15,9 @@ from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check
 from apps.chains.agent.hosts.programs.verdicts import VerdictError, Verdicts
 from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.confinement.private import keep_private
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.confinement.private import keep_private
 from nfvportal.sdk.nf import Needs
 from tests.device.chains.agent.foreign_bed import FRAMES, Bed, with_tool
 from tests.device.chains.agent.programs.program_chain import rule

@@ -6,7 +6,7 @@ import pytest
 
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance, ServiceTime
-from nfvportal.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6
 from tests.device.in_namespace import ip
 from tests.support.split_marker import PARAMS, Hosts, needs_suricata

@@ -8,9 +8,9 @@ import pytest
 
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import inside_network, write_sysctls
 from nfvportal.lab.traffic.split_message import multipath_socket
-from nfvportal.linux.commands import run_command
-from nfvportal.linux.syscalls import inside_network, write_sysctls
 from tests.device.chains.agent.attachment.box import SERVER, running_box
 from tests.device.chains.agent.streams.bed import ENGINES, chain_with, hosts_of
 from tests.device.in_namespace import in_namespace

@@ -15,7 +15,7 @@ from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficSource
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.plane.rule_table import FEW_RULES
+from nfvportal.datapath.plane.rule_table import FEW_RULES
 from tests.support.examples import examples
 from tests.unit.chains.agent.fast.hosted_nfs import HereBench, hosted_as_twin
 from tests.unit.chains.engine.nf_cases import MIX, PARAMS, matches, timed_frames, tunnel_frames

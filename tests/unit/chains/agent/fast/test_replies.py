@@ -10,7 +10,7 @@ from apps.chains.engine.packets.replies import REJECTION, Reply
 from apps.chains.engine.plane.merging import Merger
 from apps.chains.engine.plane.operators import OperatorKind
 from apps.chains.engine.plane.shim import Shim, ShimFlag, reply_encode, shim_decode, shim_encode
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 from tests.support.server_bench import ONE, ServerBench, mac_of
 from tests.unit.chains.agent.fast.server_rows import BRANCHES, ROW, entry_of
 

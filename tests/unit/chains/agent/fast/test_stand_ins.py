@@ -8,8 +8,8 @@ from apps.chains.agent.classifier.fast.parking import Parked, Parking, oldest, p
 from apps.chains.agent.fast.exits import HEADER_ONLY, STAND_IN
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.plane.jit.kernels import compiled
-from nfvportal.plane.shared_memory import SharedMemory
+from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.shared_memory import SharedMemory
 from tests.support.slots import SlotBench
 
 

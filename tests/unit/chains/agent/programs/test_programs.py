@@ -16,8 +16,8 @@ from apps.chains.agent.hosts.programs.installed import device_manifests, is_inst
 from apps.chains.agent.hosts.programs.live import merge_live
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check
 from apps.chains.formats.device_spec import NfSpec
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.linux.descriptors import readable
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.descriptors import readable
 from tests import CHECKOUT
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.device.in_namespace import ip

@@ -10,7 +10,7 @@ from apps.chains.engine.nfs.network_function import ALERTS_MAX
 from apps.chains.engine.packets.packet import Packet
 from apps.chains.engine.packets.protocols import UDP
 from apps.chains.formats.device_spec import NFS_MAX
-from nfvportal.southbound.quota import EVENTS_PER_S
+from nfvportal.portal.fleet.southbound.quota import EVENTS_PER_S
 from tests.unit.chains.engine.nfs.making import icmp, packet
 
 PARAMS = {"signatures": [{"name": "marker", "pattern": "evil"}]}

@@ -6,7 +6,7 @@ from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.nfs.foreign import FOREIGN
 from apps.chains.engine.nfs.parameters import PARAMETERS
 from apps.chains.engine.nfs.registry import MAKERS
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 
 def accepted_keys(implementation: str, params: dict) -> set[str]:

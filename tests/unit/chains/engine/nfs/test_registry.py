@@ -19,7 +19,7 @@ from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.profiles import StateScope
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.support.examples import examples
 from tests.unit.chains.engine.checking import SAMPLES, all_fields, are_checksums_right
 from tests.unit.chains.engine.nf_cases import PARAMS, timed_frames

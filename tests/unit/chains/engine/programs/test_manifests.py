@@ -10,7 +10,7 @@ from apps.chains.engine.programs.library import read_manifest, shipped_manifests
 from apps.chains.engine.programs.manifest import Manifest, render_command
 from apps.chains.engine.programs.output import COUNTERS_MAX, OutputParser
 from apps.chains.engine.programs.templates import render_file
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 MINIMAL = {
     "type": "custom",

@@ -9,7 +9,7 @@ from apps.chains.engine.nfs.ids import read_signatures
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.programs.library import read_installed_manifest, read_manifest, shipped_manifests
 from apps.chains.engine.programs.output import OutputParser
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 
 CASES = Path(__file__).parent / "cases"
 TEXT = (CASES / "manifest-severity-high.yaml").read_text()

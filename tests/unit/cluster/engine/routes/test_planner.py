@@ -10,7 +10,7 @@ from apps.cluster.engine.routes.planner import arborescence_routes
 from apps.cluster.engine.routes.shortest_paths import shortest_path_routes
 from apps.cluster.engine.routes.values import Allowance, ControlLink, ControlNetwork, Routes
 from apps.cluster.engine.routes.verification import Certificate, Counterexample, verify
-from nfvportal.lib.errors import InvalidInputError
+from nfvportal.common.errors import InvalidInputError
 from tests.unit.cluster.engine.routes.networks import (
     K33,
     SIXTEEN_LINKS,

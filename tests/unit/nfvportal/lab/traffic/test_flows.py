@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.lab.traffic.flows import KINDS, MAX_FLOWS, PROTOCOLS, Flow, parse_flows
-from nfvportal.lib.errors import InvalidInputError
 from tests.support.examples import examples
 from tests.unit.nfvportal.lab.traffic.loopback import free_port, item
 

@@ -8,25 +8,25 @@ from typing import Any, Final
 
 from django.core.management.base import BaseCommand
 
-from nfvportal.config.bundle import VERSION, printable
-from nfvportal.config.references import MAX_SECRET_BYTES
-from nfvportal.config.render import document_yaml
-from nfvportal.config.services import config_apply
-from nfvportal.config.terminal import (
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.documents import write_document
+from nfvportal.common.inputs.text import read_text
+from nfvportal.common.inputs.values import split_list
+from nfvportal.portal.config.bundle import VERSION, printable
+from nfvportal.portal.config.netbox.imports import source_read
+from nfvportal.portal.config.netbox.mapping import Mapped
+from nfvportal.portal.config.netbox.models import Source
+from nfvportal.portal.config.netbox.services import source_check
+from nfvportal.portal.config.references import MAX_SECRET_BYTES
+from nfvportal.portal.config.render import document_yaml
+from nfvportal.portal.config.services import config_apply
+from nfvportal.portal.config.terminal import (
     EXIT_DIFFERENCES,
     command_actor,
     command_errors,
     outcome_report,
     status_line,
 )
-from nfvportal.inputs.documents import write_document
-from nfvportal.inputs.text import read_text
-from nfvportal.inputs.values import split_list
-from nfvportal.lib.errors import InvalidInputError
-from nfvportal.netbox.imports import source_read
-from nfvportal.netbox.mapping import Mapped
-from nfvportal.netbox.models import Source
-from nfvportal.netbox.services import source_check
 
 TOKEN_VARIABLE: Final = "NETBOX_TOKEN"  # noqa: S105  the name of a variable
 FILTERS: Final = {

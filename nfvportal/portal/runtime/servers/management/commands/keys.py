@@ -5,8 +5,8 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import transaction
 
-from nfvportal.audit.services import audit_record
-from nfvportal.servers.keys import keys_accept, keys_problem
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.runtime.servers.keys import keys_accept, keys_problem
 
 
 class Command(BaseCommand):

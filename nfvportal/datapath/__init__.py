@@ -1,0 +1,1 @@
+"""Code that programs the kernel or handles packets."""

@@ -1,0 +1,1 @@
+"""What runs in the web processes and the workers."""

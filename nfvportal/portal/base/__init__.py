@@ -1,0 +1,1 @@
+"""What all packages of the portal need from Django, PostgreSQL and Celery."""

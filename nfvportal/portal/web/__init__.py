@@ -1,0 +1,1 @@
+"""Shared parts of pages, REST and the live stream, and the manual."""
