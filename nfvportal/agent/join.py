@@ -19,7 +19,7 @@ from nfvportal.agent.files import replace_text
 from nfvportal.agent.packages import permission_set
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import settings_record
-from nfvportal.datapath.linux.daemons import SYSTEMD
+from nfvportal.datapath.linux.detached import SYSTEMD
 from nfvportal.sdk.tls import client_context
 
 ANSWER_WITHIN_S = 30

@@ -18,7 +18,7 @@ from nfvportal.agent.files import replace_text
 from nfvportal.agent.package_script import package_script
 from nfvportal.agent.roles import DECLARED
 from nfvportal.datapath.linux.commands import at_normal_priority, has_program
-from nfvportal.datapath.linux.daemons import in_own_scope
+from nfvportal.datapath.linux.detached import in_own_scope
 
 logger = logging.getLogger(__name__)
 # In the agent's folder: the owner's permission, and the last installation with its output.

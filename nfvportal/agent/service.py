@@ -15,7 +15,7 @@ from typing import Final
 from nfvportal.agent import guard
 from nfvportal.agent.files import replace_text
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.daemons import SYSTEMD
+from nfvportal.datapath.linux.detached import SYSTEMD
 from nfvportal.datapath.linux.numbers import INTERFACES
 
 logger = logging.getLogger(__name__)

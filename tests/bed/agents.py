@@ -12,7 +12,6 @@ from pathlib import Path
 from shutil import rmtree
 from unittest.mock import patch
 
-from nfvportal.datapath.linux.daemons import process_end
 from nfvportal.datapath.plane.jit.directory import cache_directory
 from tests.bed.network import (
     PORTAL_ADDRESS,
@@ -26,6 +25,7 @@ from tests.bed.network import (
 from tests.bed.portal import WholePortal, whole_portal
 from tests.bed.processes import Processes
 from tests.bed.traffic import PROGRAM
+from tests.support.ending import process_end
 from tests.support.waiting import PATIENCE_S, wait_until
 
 # Arguments of env: in the checkout, Python would import that instead of the archive.

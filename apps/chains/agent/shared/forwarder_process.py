@@ -9,20 +9,16 @@ import contextlib
 import json
 import logging
 import os
-import secrets
 import signal
 import socket
-import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, Self
 
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.updates import running_sha256
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.datapath.linux.commands import at_normal_priority
-from nfvportal.datapath.linux.daemons import in_own_scope
+from nfvportal.datapath.linux.detached import DetachedProcess, socket_address
 from nfvportal.datapath.plane.sources import child_environment, source_digest
 
 logger = logging.getLogger(__name__)
@@ -38,30 +34,20 @@ def _code() -> str:
     return f"{sys.executable} {running_sha256() or source_digest(str(source))}"
 
 
-@contextlib.contextmanager
-def _socket_path(folder: Path) -> Iterator[str]:
-    """Yield a path that is short enough for a socket, however long the folder's is."""
-    descriptor = os.open(folder, os.O_PATH)
-    try:
-        yield f"/proc/self/fd/{descriptor}/{SOCKET}"
-    finally:
-        os.close(descriptor)
-
-
 class ForwarderProcess:
     """``is_outdated``: whether it runs other code than a new one would."""
 
     def __init__(
         self,
-        pid: int,
+        process: DetachedProcess,
         reader: asyncio.StreamReader,
         writer: asyncio.StreamWriter,
         *,
         is_outdated: bool = False,
     ) -> None:
-        self.pid, self.is_outdated, self._reader, self._writer = pid, is_outdated, reader, writer
-        self._handle = os.fdopen(os.pidfd_open(pid), "rb")
-        self._child: subprocess.Popen[bytes] | None = None
+        self.pid, self._process = process.pid, process
+        self._is_ended = False
+        self.is_outdated, self._reader, self._writer = is_outdated, reader, writer
 
     @classmethod
     async def start(cls, kind: str, name: str, folder: Path) -> Self:
@@ -71,7 +57,7 @@ class ForwarderProcess:
         with (
             theirs,
             socket.socket(socket.AF_UNIX) as listener,
-            _socket_path(folder) as path,
+            socket_address(folder / SOCKET) as path,
             os.fdopen(os.open(folder / TABLES, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600), "rb") as tables,
         ):
             (folder / SOCKET).unlink(missing_ok=True)
@@ -80,23 +66,22 @@ class ForwarderProcess:
             listener.listen()
             passed = [each.fileno() for each in (theirs, listener, tables)]
             command = (sys.executable, "-m", MODULE, kind, name, *map(str, passed))
-            argv = in_own_scope(f"{kind}-{secrets.token_hex(4)}", *command, delegates_memory=True)
-            child = subprocess.Popen(at_normal_priority(*argv), pass_fds=passed, env=child_environment())  # noqa: ASYNC220  # asyncio would kill it with the agent
-        started = cls(child.pid, reader, writer)
-        started._child = child
+            child = DetachedProcess.start(
+                kind, command, own_session=False, pass_fds=passed, env=child_environment()
+            )
         (folder / NOTE).unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # a full disk only keeps the next agent from finding it
             replace_json(folder / NOTE, {"pid": child.pid, "code": _code()})
-        return started
+        return cls(child, reader, writer)
 
     @classmethod
     async def find(cls, folder: Path) -> Self | None:
         """Connect to the forwarder of an earlier run of the agent, if it still waits."""
         try:
             note = read_json(folder / NOTE, {})
-            with _socket_path(folder) as path:
+            with socket_address(folder / SOCKET) as path:
                 reader, writer = await asyncio.open_unix_connection(path, limit=LINE_MAX)
-            return cls(note["pid"], reader, writer, is_outdated=note["code"] != _code())
+            return cls(DetachedProcess(note["pid"]), reader, writer, is_outdated=note["code"] != _code())
         except (OSError, InvalidInputError, KeyError):
             return None
 
@@ -123,39 +108,18 @@ class ForwarderProcess:
 
     async def end(self) -> None:
         """Let it save its tables and exit; kill it if it does not."""
-        if self._handle.closed:
+        if self._is_ended:
             return
         self._writer.transport.abort()
-        self._signal(signal.SIGTERM)
-        self._signal(signal.SIGCONT)
+        self._process.send_signal(signal.SIGTERM)
+        self._process.send_signal(signal.SIGCONT)
         try:
             if not await self.ends_within(END_WITHIN_S):
                 logger.warning("the forwarder did not exit within %g s", END_WITHIN_S)
         finally:
-            self._signal(signal.SIGKILL)
-            await self._wait()
-            if self._child:
-                self._child.poll()
-            with contextlib.suppress(ChildProcessError):  # after an update, it is still our child
-                os.waitpid(self.pid, os.WNOHANG)  # noqa: ASYNC222  # it does not block
-            self._handle.close()
+            self._process.send_signal(signal.SIGKILL)
+            self._is_ended = await self._process.ends_within(None)
 
     async def ends_within(self, duration_s: float) -> bool:
         """Wait, and return whether it has exited."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(duration_s):
-                await self._wait()
-                return True
-        return False
-
-    def _signal(self, number: int) -> None:
-        with contextlib.suppress(ProcessLookupError):
-            signal.pidfd_send_signal(self._handle.fileno(), number)
-
-    async def _wait(self) -> None:
-        loop, has_ended = asyncio.get_running_loop(), asyncio.Event()
-        loop.add_reader(self._handle, has_ended.set)
-        try:
-            await has_ended.wait()
-        finally:
-            loop.remove_reader(self._handle)
+        return await self._process.ends_within(duration_s)

@@ -1,7 +1,6 @@
 """A server process that outlives the agent, and that the next agent adopts."""
 
 import json
-import logging
 import os
 import shutil
 import signal
@@ -11,11 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from nfvportal.datapath.linux.commands import CommandError, at_normal_priority, find_program, run_command
-from nfvportal.datapath.linux.daemons import process_end
+from nfvportal.datapath.linux.detached import DetachedProcess
 
-logger = logging.getLogger(__name__)
-SYSTEMD: Final = Path("/run/systemd/system")
 STOP_WITHIN_S: Final = 10.0
 LOG_MAX_BYTES: Final = 5_000_000
 LOG_TAIL_BYTES: Final = 8000
@@ -34,35 +30,38 @@ class ServerProcess:
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._pid_file, self._log = folder / "server.pid", folder / "server.log"
-        self._child: subprocess.Popen[bytes] | None = None
+        self._child: DetachedProcess | None = None
 
     def pid(self) -> int:
         """Return its process ID, or 0 if it is not running."""
+        process = self._running()
+        return process.pid if process else 0
+
+    def _running(self) -> DetachedProcess | None:
         if self._child is not None:
-            return self._child.pid if self._child.poll() is None else 0
-        with suppress(OSError, ValueError):
-            pid = int(self._pid_file.read_text())
-            # After a reboot, another process may have the ID.
-            if bytes(self._folder) + b"/" in Path(f"/proc/{pid}/cmdline").read_bytes():
-                return pid
-        return 0
+            return None if self._child.has_ended() else self._child
+        return DetachedProcess.find(self._pid_file, bytes(self._folder) + b"/")
 
     def start(self, command: Sequence[str], environment: Mapping[str, str]) -> None:
         """Start it with only these variables, so that no proxy or ``ETCD_*`` setting of the host applies."""
         with self._log.open("ab") as log:
-            self._child = subprocess.Popen(
-                at_normal_priority(*_own_scope(), *command), env=environment, cwd=self._folder,
-                start_new_session=True, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-            )  # fmt: skip
+            self._child = DetachedProcess.start(
+                "cluster",
+                command,
+                env=environment,
+                cwd=self._folder,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
         self._pid_file.write_text(str(self._child.pid))
 
     def stop(self) -> None:
         """End it, gracefully at first so that a leader can hand over."""
-        for number in (signal.SIGTERM, signal.SIGKILL):
-            if pid := self.pid():
-                process_end(pid, number, STOP_WITHIN_S)
-        if self._child is not None:
-            self._child.poll()
+        if process := self._running():
+            for number in (signal.SIGTERM, signal.SIGKILL):
+                process.send_signal(number)
+                process.has_ended(STOP_WITHIN_S)
         self._child = None  # this exit is no failure
 
     def rotate_log(self) -> None:
@@ -74,7 +73,7 @@ class ServerProcess:
 
     def exit_reason(self) -> str:
         """Return why the process that this agent started last has ended; empty if it has not."""
-        if self._child is None or (code := self._child.poll()) is None:
+        if self._child is None or (code := self._child.exit_status()) is None:
             return ""
         if code < 0:
             return f"the server was ended by signal {-code}"
@@ -87,16 +86,3 @@ class ServerProcess:
             line = log.read().decode(errors="replace").strip().splitlines()[-1]
             line = str(json.loads(line)["error"])
         return f"the server exited ({line[:200]}); see {self._log}"
-
-
-def _own_scope() -> list[str]:
-    """Return a command prefix that leaves the agent's control group, which systemd empties on a restart."""
-    if not SYSTEMD.exists():
-        return []
-    try:
-        scope = [find_program("systemd-run"), "--quiet", "--scope", "--collect", "--property=Delegate=memory"]
-        run_command([*scope, "true"])
-    except CommandError as error:
-        logger.warning("the server will stop when the agent stops: %s", error)
-        return []
-    return scope

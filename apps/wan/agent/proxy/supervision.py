@@ -7,19 +7,16 @@ import asyncio
 import contextlib
 import json
 import logging
-import os
-import secrets
+import signal
 import socket
-import subprocess
 import sys
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from apps.wan.agent.proxy.process import MAX_LINE_BYTES, End, Fault, Order, Report
 from nfvportal.agent.role import end_task
-from nfvportal.datapath.linux.commands import at_normal_priority
-from nfvportal.datapath.linux.daemons import in_own_scope
+from nfvportal.datapath.linux.detached import DetachedProcess, socket_address
 from nfvportal.datapath.plane.sources import child_environment
 
 logger = logging.getLogger(__name__)
@@ -116,7 +113,7 @@ class ProxyProcesses:
         self._has_searched = True
         for path in self._folder.glob("proxy-[0-9]*.sock"):
             try:
-                with _short(path) as name:
+                with socket_address(path) as name:
                     reader, writer = await asyncio.open_unix_connection(name)
             except OSError:
                 _clear(path)
@@ -147,7 +144,7 @@ class ProxyProcesses:
             self._current = None
             writer.close()
             self._report_counts({})
-        self._stopped = Fault(f"exited with status {await asyncio.to_thread(_status_of, process)}", "process")
+        self._stopped = Fault(f"exited with status {await _status_of(process)}", "process")
         _clear(path)
 
     async def _read_reports(self, reader: asyncio.StreamReader) -> None:
@@ -161,35 +158,29 @@ class ProxyProcesses:
             self._report_counts(self._report.counts)
 
 
-def _start(folder: Path) -> tuple[subprocess.Popen[bytes], Path, socket.socket]:
-    """Return a new process, its socket's path, and a connection to it. asyncio would kill it with the agent."""
+def _start(folder: Path) -> tuple[DetachedProcess, Path, socket.socket]:
+    """Return a new process, its socket's path, and a connection to it."""
     program = (sys.executable, "-m", "apps.wan.agent.proxy.process")
-    # Probes must not wait for data.
-    command = at_normal_priority(
-        *in_own_scope(f"proxy-{secrets.token_hex(4)}", *program, delegates_memory=True)
-    )
     path = folder / "proxy-new.sock"
     path.unlink(missing_ok=True)
     with (
         socket.socket(socket.AF_UNIX) as listener,
         socket.socket(socket.AF_UNIX) as link,
-        _short(path) as name,
+        socket_address(path) as name,
     ):
         listener.bind(name)
         path.chmod(0o600)
         listener.listen()
         link.connect(name)
-        process = subprocess.Popen(
-            command, stdin=listener.fileno(), env=child_environment(), start_new_session=True
-        )
+        process = DetachedProcess.start("proxy", program, stdin=listener.fileno(), env=child_environment())
         return process, path.replace(folder / f"proxy-{process.pid}.sock"), link.dup()
 
 
-def _status_of(process: subprocess.Popen[bytes]) -> int:
-    with contextlib.suppress(subprocess.TimeoutExpired):
-        return process.wait(EXIT_WITHIN_S)
-    process.kill()
-    return process.wait()
+async def _status_of(process: DetachedProcess) -> int | None:
+    if not await process.ends_within(EXIT_WITHIN_S):
+        process.send_signal(signal.SIGKILL)
+        await process.ends_within(None)
+    return process.exit_status()
 
 
 async def _await_exit(path: Path, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -203,18 +194,8 @@ async def _await_exit(path: Path, reader: asyncio.StreamReader, writer: asyncio.
 def _clear(path: Path) -> None:
     """Remove what a process has left. After an update, which keeps the agent's ID, it is still our child."""
     path.unlink(missing_ok=True)
-    with contextlib.suppress(ChildProcessError):
-        os.waitpid(int(path.stem.removeprefix("proxy-")), os.WNOHANG)
-
-
-@contextlib.contextmanager
-def _short(path: Path) -> Iterator[str]:
-    """Yield a name for a path that fits into a socket address."""
-    folder = os.open(path.parent, os.O_PATH)
-    try:
-        yield f"/proc/self/fd/{folder}/{path.name}"
-    finally:
-        os.close(folder)
+    with contextlib.suppress(OSError):
+        DetachedProcess(int(path.stem.removeprefix("proxy-"))).has_ended()
 
 
 def _send(writer: asyncio.StreamWriter, order: Order) -> None:

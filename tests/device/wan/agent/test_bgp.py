@@ -16,7 +16,7 @@ from apps.wan.agent.routing.bgp import NOT_CONNECTED, Bgp
 from apps.wan.agent.routing.bird import MAX_RECEIVED, Bird
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
-from nfvportal.datapath.linux import daemons
+from nfvportal.datapath.linux import detached
 from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.lan_router import LanRouter, needs_bird
@@ -42,7 +42,7 @@ class Site:
 
 @contextmanager
 def peering(neighbour, *prefixes):
-    daemons.SYSTEMD = Path("/nonexistent")
+    detached.SYSTEMD = Path("/nonexistent")
     with TemporaryDirectory() as name, elsewhere(lambda wait: wait()) as (pid, _), asyncio.Runner() as runner:
         ip(f"link add lan0 up type veth peer name eth0 netns {pid}")
         gateway, length = ("fd00:1::1", "64 nodad") if ":" in neighbour.address else ("10.1.1.1", "24")

@@ -15,9 +15,9 @@ from apps.wan.agent.lan.dhcp import DhcpServer
 from apps.wan.agent.standby.vrrp import Vrrp
 from apps.wan.formats.gateway_spec import StandbySpec, parse_pair_spec
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.datapath.linux.daemons import process_end
 from nfvportal.datapath.linux.uplinks import held_addresses
 from tests.device.in_namespace import in_namespace, ip
+from tests.support.ending import process_end
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.wan.agent.specs import DUAL, add_lan
 

@@ -11,7 +11,6 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from nfvportal.datapath.linux.daemons import process_end
 from tests.device.wan.agent.internet_bed import (
     FIBER,
     HEADQUARTERS,
@@ -28,6 +27,7 @@ from tests.device.wan.agent.internet_probes import (
 )
 from tests.device.wan.agent.lan_specs import apply, lan
 from tests.device.wan.agent.packet_path import HUB, WIRES
+from tests.support.ending import process_end
 from tests.support.lan_clients import dhcp_lease, name_server, resolve
 from tests.support.waiting import PATIENCE_S, wait_until
 

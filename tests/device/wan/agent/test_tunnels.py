@@ -13,7 +13,7 @@ import pytest
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import wireguard
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.datapath.linux import daemons
+from nfvportal.datapath.linux import daemons, detached
 from nfvportal.datapath.linux.commands import CommandTimeoutError
 from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json
 from tests.device.wan.agent.tunnel_bed import (
@@ -152,7 +152,9 @@ def test_what_carries_a_tunnel_is_no_part_of_the_agent_s_service(
     if not can_scope:  # as within a namespace of processes
         (tmp_path / "systemd-run").write_text("#!/bin/sh\nexit 1\n")
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(daemons, "SYSTEMD", tmp_path)
+    monkeypatch.setattr(detached, "SYSTEMD", tmp_path)
+    (tmp_path / "cgroup").write_text("0::/system.slice/nfvportal-agent.service\n")
+    monkeypatch.setattr(detached, "OWN_CGROUP", tmp_path / "cgroup")
     daemons.start_outside("wg40001a", "wireguard-go", "wg40001a")
     said = (tmp_path / "said").read_text()
     assert said.startswith("systemd-run --quiet --scope") == can_scope

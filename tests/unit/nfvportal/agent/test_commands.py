@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from nfvportal.datapath.linux import commands, daemons
+from nfvportal.datapath.linux import commands, daemons, detached
 from nfvportal.datapath.linux.commands import (
     CommandError,
     CommandTimeoutError,
@@ -45,7 +45,7 @@ def test_system_directories_are_searched_after_the_path(monkeypatch, tmp_path):
 
 
 def test_only_urgent_daemons_get_the_real_time_priority_of_their_caller(tmp_path, monkeypatch):
-    monkeypatch.setattr(daemons, "SYSTEMD", tmp_path / "absent")
+    monkeypatch.setattr(detached, "SYSTEMD", tmp_path / "absent")
 
     def policies():
         if not use_realtime():
