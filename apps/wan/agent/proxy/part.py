@@ -2,9 +2,10 @@
 
 import asyncio
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
+from apps.wan.agent.proxy.former_peers import FormerPeers
 from apps.wan.agent.proxy.interception import TcpProxy, listens_at
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.engine.addresses import EVERYWHERE
@@ -32,6 +33,7 @@ class ProxyPart(Part):
         self._proxy = TcpProxy(context.state_dir, context.sample)
         self._faulty_since_s: dict[tuple[int, str], float] = {}
         self._routed: set[str] = set()
+        self._former = FormerPeers(lambda number: self._proxy.processes.reset({"lost": [number]}))
 
     async def reconcile(self) -> None:
         """Intercept what the pairs ask for. Open connections go on until they end, or their peer is lost."""
@@ -42,6 +44,8 @@ class ProxyPart(Part):
                 await self._proxy.processes.abort()
             await self._proxy.reconcile(self.users(), lost)
             self._follow_routes()
+            former = self._proxy.processes.former_ends
+            await self._former.watch(end for end in former if end.number in self._heard(self.state.running))
         finally:
             self.state.is_proxying = self._proxy.is_intercepting
             self._judge()
@@ -68,11 +72,7 @@ class ProxyPart(Part):
         A peer that cannot be reached is no fault of the proxy while no link works.
         """
         state, now_s = self.state, time.monotonic()
-        heard = {
-            pair.number
-            for pair in self.users()
-            if any(state.link_states.get(link.name) in WORKING for link in pair.links)
-        }
+        heard = self._heard(self.users())
         faults = {
             number: fault
             for number, fault in self._proxy.processes.faults.items()
@@ -89,6 +89,11 @@ class ProxyPart(Part):
         if before.keys() != problems.keys():
             state.report_soon()
         return len(problems) < len(faults)
+
+    def _heard(self, pairs: Iterable[PairSpec]) -> set[int]:
+        """Return the numbers of those that have a working link."""
+        states = self.state.link_states
+        return {pair.number for pair in pairs if any(states.get(link.name) in WORKING for link in pair.links)}
 
     def users(self) -> list[PairSpec]:
         """Return the pairs with a proxy."""
@@ -107,11 +112,13 @@ class ProxyPart(Part):
 
     async def withdraw(self) -> None:
         """End the process, and remove its rules."""
+        await self._former.watch(())
         await self._proxy.processes.abort()
         await self._proxy.reconcile([])
 
     async def close(self) -> None:
         """Leave the process to drain. New connections are forwarded until the next agent has started its own."""
+        await self._former.watch(())
         await self._proxy.processes.close()
 
 

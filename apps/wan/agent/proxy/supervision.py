@@ -40,6 +40,7 @@ class ProxyProcesses:
         self.ends: Sequence[End] = []
         self._folder, self._report_counts = folder, report
         self._lost: list[int] = []
+        self._last_ends: dict[int, End] = {}  # also of the site pairs whose proxy is off by now
         # Of the current process: the lines that it was sent, and its last report.
         self._line_count, self._report = 0, Report(0, {}, {})
         self._stopped = STARTING
@@ -52,6 +53,12 @@ class ProxyProcesses:
     def is_running(self) -> bool:
         """Whether any process may still have connections."""
         return bool(self._tasks)
+
+    @property
+    def former_ends(self) -> list[End]:
+        """A branch's ends that are off, and may still have connections."""
+        last = self._last_ends.values() if self.is_running else ()
+        return [end for end in last if end.side == "a" and end not in self.ends]
 
     @property
     def faults(self) -> dict[int, Fault]:
@@ -93,11 +100,12 @@ class ProxyProcesses:
 
     def _reset_moved(self, ends: Sequence[End]) -> None:
         """Reset the connections to a former address of the headquarters, which would hang once that is gone."""
-        addresses = {end.number: end.called_at[0] for end in ends}
+        last = self._last_ends
         if moved := [
-            end.number for end in self.ends if addresses.get(end.number) not in (None, end.called_at[0])
+            end.number for end in ends if last.get(end.number, end).called_at[0] != end.called_at[0]
         ]:
             self.reset({"lost": moved})
+        last.update({end.number: end for end in ends})
 
     def reset(self, order: Order) -> None:
         """Have all processes reset some connections, once."""
