@@ -158,7 +158,8 @@ class Walk:
                     drops := [each for each in answer["reply_steps"] if each["verdict"] == "drop"]
                 ):
                     return f"{flow} is answered, but {site}: {drops[0]['message']}"
-                if said[-1] in ("dropped", "unknown"):
+                is_dropped = any(each["verdict"] == "drop" for each in answer["steps"])
+                if said[-1] in ("dropped", "unknown") or (is_dropped and not outcome.server):
                     break
             agrees = "dropped" not in said if outcome.server else {"dropped", "depends"} & set(said)
             last = answer["error"] or answer["steps"][-1]["message"]
