@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from django.db import connection, models
+from psycopg2.errorcodes import DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE
 
 Row = TypeVar("Row", bound=models.Model)
 
@@ -58,6 +59,11 @@ def lock_timeout(seconds: float) -> Iterator[None]:
         if connection.connection is not None and connection.is_usable():
             with connection.cursor() as cursor:
                 cursor.execute("RESET lock_timeout")
+
+
+def is_lock_conflict(error: BaseException) -> bool:
+    """Whether a statement gave way to another transaction, in a deadlock or after its lock timeout."""
+    return getattr(error.__cause__, "pgcode", "") in (DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE)
 
 
 def rows_lock(rows: models.QuerySet[Row], keys: Collection[int]) -> dict[int, Row]:

@@ -13,10 +13,10 @@ from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db import IntegrityError, OperationalError, connection, transaction
-from psycopg2.errorcodes import DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE
 
 from nfvportal.accounts.access import AnyUser
 from nfvportal.audit.journal import journal
+from nfvportal.bulk_sql import is_lock_conflict
 from nfvportal.conf.django_apps import disabled_app_conflict
 from nfvportal.config.entries import key_of
 from nfvportal.config.masks import masks_replaced, snapshot
@@ -91,7 +91,7 @@ def edits_apply(
                 ]
                 transaction.set_rollback(True)
     except OperationalError as error:
-        if getattr(error.__cause__, "pgcode", "") not in (DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE):
+        if not is_lock_conflict(error):
             raise
         raise ConfigError([Problem(message=BUSY)]) from error
     except IntegrityError as error:

@@ -4,10 +4,11 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
-from django.db import connection, transaction
+from django.db import OperationalError, connection, transaction
 
 from nfvportal.audit.journal import journal
 from nfvportal.audit.services import audit_record
+from nfvportal.bulk_sql import is_lock_conflict
 from nfvportal.config.bundle import VERSION, Bundle, bundle_of, printable, unknown_section
 from nfvportal.config.engine import Options, Run, sections_for
 from nfvportal.config.entries import key_of, stored_data
@@ -20,6 +21,7 @@ from nfvportal.plugins.registry import registry
 
 LOCK: Final = 0x6E667663  # "nfvc"
 _LOCK_RETRY_S: Final = 0.2
+_CONFLICT_RETRIES: Final = 2
 _AUDITED_CHANGES: Final = 100
 
 
@@ -98,8 +100,19 @@ def config_apply(
     options = Options(
         is_dry_run=is_dry_run, prune=prune, prune_only=prune_only, force=force, progress=progress
     )
+    # A file locks rows in its own order and workers in that of their keys, so PostgreSQL may have to end either.
+    for _ in range(_CONFLICT_RETRIES):
+        try:
+            return _apply(bundle, acting, options, source, digest)
+        except OperationalError as error:
+            if not is_lock_conflict(error):
+                raise
+    return _apply(bundle, acting, options, source, digest)
+
+
+def _apply(bundle: Bundle, acting: Actor, options: Options, source: str, digest: str) -> Outcome:
     with transaction.atomic():
-        config_lock(lambda: progress(0, 1) if progress else None)
+        config_lock(lambda: options.progress(0, 1) if options.progress else None)
         with journal(acting, via="file", title=printable(source)) as recorder, bulk_changes():
             outcome = Run(bundle, acting, options).execute()
             # An object that only seemed to differ was saved and rolled back, but its deferred work would remain.
@@ -107,7 +120,7 @@ def config_apply(
         outcome.warnings += recorder.warnings
         if digest and digest != outcome.digest():
             raise ConfigError([Problem(message="the changes differ from the preview; preview them again")])
-        if is_dry_run:
+        if options.is_dry_run:
             transaction.set_rollback(True)
         elif outcome.changes:
             _audit(outcome, acting, source)

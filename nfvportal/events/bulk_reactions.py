@@ -14,7 +14,7 @@ from django.core.cache import cache
 from django.db.models import F, Func, QuerySet, Value
 from django.utils import timezone
 
-from nfvportal.bulk_sql import lock_timeout, try_lock
+from nfvportal.bulk_sql import is_lock_conflict, lock_timeout, try_lock
 from nfvportal.events.models import Event
 from nfvportal.events.services import BULK, bulk_reactions_wake, event_dispatch
 from nfvportal.plugins.registry import registry
@@ -86,10 +86,12 @@ def _react(events: list[Event]) -> None:
         try:
             with lock_timeout(LOCK_TIMEOUT_S):
                 resolve_name(function)(list(tasks))
-        except Exception:
-            logger.exception(
-                "%s failed for %d events, which are now processed one by one", function, len(tasks)
-            )
+        except Exception as error:
+            message = "%s failed for %d events, which are now processed one by one"
+            if is_lock_conflict(error):  # expected beside a long change
+                logger.warning(f"{message}: another transaction holds their rows", function, len(tasks))
+            else:
+                logger.exception(message, function, len(tasks))
             for event, task in tasks.items():
                 _pending_change([event], "array_append", task)
                 event.pending_tasks = [task]
