@@ -20,7 +20,7 @@ from nfvportal.events.services import BULK, bulk_reactions_wake, event_dispatch
 from nfvportal.plugins.registry import registry
 
 logger = logging.getLogger(__name__)
-LOCK: Final = 0x6E667672  # "nfvr"
+LOCK: Final = 0x6E667665  # "nfve"
 BATCH_SIZE: Final = 150
 BUDGET_S: Final = 2.0
 LOCK_TIMEOUT_S: Final = 5.0
