@@ -28,6 +28,7 @@ from apps.wan.services import (
 )
 from apps.wan.services.announcements import announce_fault, watched_pairs
 from apps.wan.services.minutes import hours_drop, hours_roll_up, minutes_pack, minutes_roll_up
+from apps.wan.services.orphaned_alarms import orphaned_alarms, orphaned_alarms_clear
 from apps.wan.services.samples import (
     partitions_drop,
     partitions_make,
@@ -100,6 +101,7 @@ def reconcile() -> None:
     if not is_storm():  # the waiting events would make it outdated
         reactions.pairs_compare(due, {}, reason="periodic reconciliation", checks_settings=True)
         peer_losses.losses_settle()
+        orphaned_alarms_clear()
     limited = SitePair.objects.exclude(class_limits=[], shortfalls={})
     classes.limits_compare(
         limited.prefetch_related(Prefetch("links", WanLink.objects.select_related("link")))
@@ -109,10 +111,11 @@ def reconcile() -> None:
 
 
 def reconcile_work(_now: Expression) -> Work:
-    """All site pairs and standbys, and losses that are not settled."""
+    """All site pairs and standbys, losses that are not settled, and the alarms of deleted pairs."""
     return [
         SitePair.objects.all(),
         Standby.objects.all(),
+        orphaned_alarms(),
         PeerLoss.objects.filter(Q(ended_at=None) | Q(is_estimate=True)),
     ]
 
