@@ -15,12 +15,12 @@ from django.db.models import F, Func, QuerySet, Value
 from django.utils import timezone
 
 from nfvportal.plugins.registry import registry
-from nfvportal.portal.base.bulk_sql import lock_timeout, try_lock
+from nfvportal.portal.base.bulk_sql import is_lock_conflict, lock_timeout, try_lock
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.events.services import BULK, bulk_reactions_wake, event_dispatch
 
 logger = logging.getLogger(__name__)
-LOCK: Final = 0x6E667672  # "nfvr"
+LOCK: Final = 0x6E667665  # "nfve"
 BATCH_SIZE: Final = 150
 BUDGET_S: Final = 2.0
 LOCK_TIMEOUT_S: Final = 5.0
@@ -86,10 +86,12 @@ def _react(events: list[Event]) -> None:
         try:
             with lock_timeout(LOCK_TIMEOUT_S):
                 resolve_name(function)(list(tasks))
-        except Exception:
-            logger.exception(
-                "%s failed for %d events, which are now processed one by one", function, len(tasks)
-            )
+        except Exception as error:
+            message = "%s failed for %d events, which are now processed one by one"
+            if is_lock_conflict(error):  # expected beside a long change
+                logger.warning(f"{message}: another transaction holds their rows", function, len(tasks))
+            else:
+                logger.exception(message, function, len(tasks))
             for event, task in tasks.items():
                 _pending_change([event], "array_append", task)
                 event.pending_tasks = [task]
