@@ -21,6 +21,8 @@ from nfvportal.datapath.linux.numbers import PROXY_HANDLE, PROXY_LOG_GROUP
 MAX_PENDING, MAX_REFUSED = 1024, 65_536
 # A client that has given up, as for a server's other address, never completes its handshake.
 CLIENT_WITHIN_S: Final = 10.0
+# Less than the second after which the other clients repeat their SYN.
+LAST_ACK_WITHIN_S: Final = 0.5
 MAX_READS: Final = 64
 _RST_ACK: Final = 0x14
 Connect = Callable[[Address, Address], Awaitable[socket.socket]]
@@ -76,6 +78,12 @@ class Handshakes:
         for pending in self._pending.values():
             if pending.number == number and pending.task and not pending.upstream:
                 pending.task.cancel()
+
+    async def finish(self, number: int) -> None:
+        """Stop, and let clients complete the handshakes that we have answered. Without a listener, they get a reset."""
+        self.stop(number)
+        if tasks := [each.task for each in self._pending.values() if each.number == number and each.task]:
+            await asyncio.wait(tasks, timeout=LAST_ACK_WITHIN_S)
 
     def take(self, client: Address, server: Address) -> socket.socket | None:
         """Return the other half of an accepted connection; ``None`` if its handshake was not delayed."""

@@ -151,6 +151,12 @@ class Taker:
         self._find_way = find_way
         self._listener: asyncio.Task[None] | None = None
 
+    async def follow(self, has_peer: bool) -> None:
+        """Take connections while the other gateway answers."""
+        if self._listener is not None and not has_peer:
+            await self._handshakes.finish(self._end.number)
+        self.switch(has_peer)
+
     def switch(self, is_on: bool) -> None:
         """Take new connections from now on, or none; those under way go on."""
         if is_on and self._listener is None:
@@ -205,7 +211,7 @@ class Branch:
         try:
             while True:
                 await self._refill()
-                self._taker.switch(bool(self._ready))
+                await self._taker.follow(bool(self._ready))
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(LOOK_EVERY_S):
                         await self._is_short.wait()
@@ -303,7 +309,7 @@ class Headquarters:
             while True:
                 self._lent.sort_out()
                 self._empty_count = 0 if self._lent else self._empty_count + 1
-                self._taker.switch(self._empty_count < 2)
+                await self._taker.follow(self._empty_count < 2)
                 await asyncio.sleep(LOOK_EVERY_S)
         finally:
             self._taker.switch(False)

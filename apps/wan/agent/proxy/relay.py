@@ -75,21 +75,30 @@ class Carried:
         with await self._listener(place, protocol) as listener:
             with contextlib.suppress(OSError):
                 listener.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, priority)
+            # Not ``sock_accept``: cancelled at the wrong moment, it loses the connection that it has accepted.
+            is_readable = asyncio.Event()
             try:
                 while True:
+                    loop.add_reader(listener, is_readable.set)
+                    await is_readable.wait()
+                    loop.remove_reader(listener)
+                    is_readable.clear()
                     try:
-                        connection, _ = await loop.sock_accept(listener)
+                        self._accept_waiting(listener, serve)
                     except OSError as error:  # too many files, for example
                         sys.stderr.write(f"cannot accept a connection: {error}\n")
                         await asyncio.sleep(TAKE_AGAIN_S)
-                        continue
-                    self.start(serve(connection))
             finally:
-                with contextlib.suppress(OSError):  # until nobody is left whom the kernel has let in already
-                    while True:
-                        connection, _ = listener.accept()
-                        connection.setblocking(False)
-                        self.start(serve(connection))
+                loop.remove_reader(listener)
+                with contextlib.suppress(OSError):
+                    self._accept_waiting(listener, serve)
+
+    def _accept_waiting(self, listener: socket.socket, serve: Serve) -> None:
+        with contextlib.suppress(BlockingIOError):
+            for _ in range(BACKLOG + 1):
+                connection, _ = listener.accept()
+                connection.setblocking(False)
+                self.start(serve(connection))
 
     async def _listener(self, place: Address, protocol: int) -> socket.socket:
         """Return a listening socket, however long that takes."""

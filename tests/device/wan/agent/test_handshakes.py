@@ -54,3 +54,24 @@ def test_a_client_is_refused_or_connected_with_its_server_and_not_held_up_beyond
     ip("link set lo up")
     nft("-f", "-", text=_delay_rules([SimpleNamespace(number=7)]))
     asyncio.run(connect_three_times())
+
+
+async def stop_listening_after(turn_count):
+    accepted = asyncio.Queue()
+    listening = asyncio.create_task(Carried().listen(PLACE, socket.IPPROTO_TCP, accepted.put))
+    await asyncio.sleep(0)
+    with socket.create_connection(PLACE) as client:
+        for _ in range(turn_count):
+            await asyncio.sleep(0)
+        listening.cancel()
+        async with asyncio.timeout(PATIENCE_S):
+            host = await accepted.get()
+        with host:
+            assert host.getpeername() == client.getsockname()
+
+
+@in_namespace
+def test_a_listener_that_stops_loses_no_connection():
+    ip("link set lo up")
+    for turn_count in range(5):
+        asyncio.run(stop_listening_after(turn_count))
