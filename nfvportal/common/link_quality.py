@@ -15,13 +15,14 @@ class Quality:
     Args:
         rtt_ms: median round-trip time.
         jitter_ms: mean difference of neighbouring round-trip times.
-        loss_ratio: share of expected probes that did not arrive, 0..1; 1 when none arrived.
+        loss_ratio: share of expected probes that did not arrive, 0..1; 1 when none arrived, but ``None``
+            before the first one: the peer may not be sending yet.
         gap_ms_max: longest time between arrivals.
     """
 
     rtt_ms: float | None
     jitter_ms: float | None
-    loss_ratio: float
+    loss_ratio: float | None
     gap_ms_max: float | None
 
 
@@ -35,11 +36,12 @@ class LinkQuality:
     _last_seq: int | None = None
     _last_at_s: float | None = None
     _gap_ms_max: float = 0.0
+    _boot_id: int = 0
 
-    def add(self, seq: int, at_s: float, rtt_ms: float | None) -> None:
-        """Count a probe that arrived."""
-        if self._first_seq is None or seq < self._first_seq:  # first ever, or the peer restarted
-            self._first_seq = seq - 1
+    def add(self, seq: int, at_s: float, rtt_ms: float | None, boot_id: int = 0) -> None:
+        """Count a probe that arrived. With each ``boot_id``, the peer begins at a random number."""
+        if self._first_seq is None or seq < self._first_seq or boot_id != self._boot_id:
+            self._first_seq, self._boot_id = seq - 1, boot_id
         self._last_seq = seq
         self._received_count += 1
         if self._last_at_s is not None:
@@ -73,7 +75,7 @@ class LinkQuality:
         quality = Quality(
             rtt_ms=round(sorted(rtts)[len(rtts) // 2], 3) if rtts else None,
             jitter_ms=round(sum(steps) / len(steps), 3) if steps else None,
-            loss_ratio=round(loss_ratio, 4),
+            loss_ratio=None if self._last_seq is None else round(loss_ratio, 4),
             gap_ms_max=round(self._gap_ms_max, 3) if received else None,
         )
         self._rtts_ms, self._received_count, self._gap_ms_max = [], 0, 0.0

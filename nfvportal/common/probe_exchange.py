@@ -208,7 +208,7 @@ class ProbeExchange:
         if self._guard.is_ours(probe.echo_sent_ns, self._clock_ns(link.heard_s)):
             echoed_s = link.echoed_s = ((probe.echo_sent_ns or 0) - self._start.origin_ns) / 1e9
             rtt_ms = (link.heard_s - echoed_s) * 1e3 - probe.echo_held_us / 1e3
-        link.quality.add(probe.seq, link.heard_s, rtt_ms)
+        link.quality.add(probe.seq, link.heard_s, rtt_ms, probe.boot_id)
         link.told_class, self.peer_lacks_lan = probe.heard_class, probe.lacks_lan
         unheard = frozenset(self._names[index] for index in probe.rx_down if index < len(self._names))
         wishes = probe.is_avoided, probe.is_calm

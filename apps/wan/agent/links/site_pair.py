@@ -78,7 +78,7 @@ class QualityWindow:
     state: str
     rtt_ms: float | None
     jitter_ms: float | None
-    loss_ratio: float
+    loss_ratio: float | None
     gap_ms_max: float | None
     interval_s: float
 

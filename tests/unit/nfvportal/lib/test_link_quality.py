@@ -47,7 +47,22 @@ def test_what_a_silent_window_has_told_is_not_told_again() -> None:
 
 
 def test_a_window_shorter_than_a_few_intervals_proves_nothing() -> None:
-    assert LinkQuality().take(WINDOW_S, interval_ms=100).loss_ratio == 0.0
+    link = LinkQuality()
+    heard(link, [1])
+    assert link.take(WINDOW_S, interval_ms=100).loss_ratio == 0.0
+
+
+def test_the_wait_for_the_first_probe_is_not_loss():
+    link = LinkQuality()
+    assert heard(link, []).loss_ratio is None
+    assert heard(link, [500, 501]).loss_ratio == 0.0
+
+
+def test_a_peer_that_restarts_at_a_higher_number_is_not_loss():
+    link = LinkQuality()
+    heard(link, [3, 4])
+    link.add(5000, 0.05, 20.0, boot_id=1)
+    assert heard(link, []).loss_ratio == 0.0
 
 
 def test_a_restarted_peer_is_not_loss() -> None:
@@ -84,5 +99,5 @@ def test_as_the_twin_that_recounts(sequences: set[int], rtts: list[float]) -> No
 @given(st.lists(st.lists(st.integers(0, 2**33), max_size=10), max_size=5))
 def test_whatever_sequence_numbers_come_loss_is_a_ratio(windows: list[list[int]]) -> None:
     link = LinkQuality()
-    for sequences in windows:
+    for sequences in [[1], *windows]:
         assert 0 <= heard(link, sequences).loss_ratio <= 1
