@@ -19,7 +19,7 @@ PLACES = {
     "lyon": (45.76, 4.84), "nice": (43.70, 7.27), "paris": (48.86, 2.35), "lille": (50.63, 3.06),
     "brest": (48.39, -4.49), "metz": (49.12, 6.18), "pau": (43.30, -0.37), "nantes": (47.22, -1.55),
 }  # fmt: skip
-KEY = "site_pair:9"  # of pairs that do not exist, so that no sweep closes their alarms
+KEY = "night:"  # no app owns such alarms, so no sweep closes them
 
 
 def sites_make(count: int = len(PLACES)) -> list[Site]:
