@@ -102,21 +102,25 @@ class Bed:
         )  # fmt: skip
 
     def stop_agent(self, device: str, number: int = signal.SIGTERM) -> Callable[..., Path]:
-        """Return a function that starts it again, with any further arguments and variables."""
+        """Return a function that starts it again, with any further arguments and variables, or another ``cwd``."""
         for pid in pids_of(device):
             process = Path(f"/proc/{pid}")
             with suppress(OSError):
                 command = (process / "cmdline").read_text().split("\0")[:-1]
                 if command[1:3] == ["-m", "nfvportal.agent"]:
-                    environment = ["-C", str((process / "cwd").readlink())]
-                    environment += (process / "environ").read_text().split("\0")[:-1]
+                    cwd = (process / "cwd").readlink()
+                    environment = (process / "environ").read_text().split("\0")[:-1]
                     assert process_end(pid, number, PATIENCE_S)
-                    return partial(self._start_again, device, environment, command)
+                    return partial(self._start_again, device, environment, command, cwd=cwd)
         raise AssertionError(f"{device} has no agent")
 
-    def _start_again(self, device, environment, command, *arguments: str, **variables: str) -> Path:
+    def _start_again(
+        self, device, environment, command, *arguments: str, cwd: Path, **variables: str
+    ) -> Path:
         added = map("=".join, variables.items())
-        return self._start(self._agents, device, "env", *environment, *added, *command, *arguments)
+        return self._start(
+            self._agents, device, "env", "-C", str(cwd), *environment, *added, *command, *arguments
+        )
 
     def restart_with_nfs(self, device: str) -> None:
         """Restart an agent together with its NFs, which would outlive a SIGTERM."""
