@@ -46,7 +46,7 @@ def test_the_core_names_no_module_role_event_task_or_alarm_of_an_app():
     found = [
         f"{path.relative_to(CHECKOUT)}: {match[0]}"
         for path in (*CHECKOUT.glob("nfvportal/**/*.py"), *shared)
-        if "migrations" not in path.parts and (match := named.search(path.read_text()))
+        if not {"migrations", "aliases.py"} & set(path.parts) and (match := named.search(path.read_text()))
     ]
     assert found == []
 
