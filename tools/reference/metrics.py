@@ -28,7 +28,7 @@ The package has example alerting rules in `nfvportal/portal/runtime/health/prome
 NETWORK: Final = "These come from the database at each scrape. Use them for dashboards and alerts."
 PROCESS: Final = """\
 These are totals of all web and worker processes on [all servers](../servers.md), so every server returns the same values. Do not sum
-them over targets. Each process reports every 2 s. The totals are kept in Valkey: they survive restarts of the portal, and are absent
+them over targets. Each process reports every 5 s. The totals are kept in Valkey: they survive restarts of the portal, and are absent
 while Valkey is unreachable.
 
 The standard `process_*` and `python_*` metrics are totals too, except that `process_start_time_seconds` and `process_open_fds` are

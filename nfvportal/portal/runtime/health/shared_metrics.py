@@ -28,8 +28,9 @@ PREFIX: Final = "nfvportal:metrics:"
 TOTALS_KEY: Final = PREFIX + "totals"  # series -> value
 FAMILIES_KEY: Final = PREFIX + "families"  # name -> type and help text
 GAUGES_KEY: Final = PREFIX + "gauges"  # process -> time and values
-PUSH_EVERY_S: Final = 2.0
-GAUGES_EXPIRE_S: Final = 10
+# Each push collects every series, and a web process has about twenty for each view.
+PUSH_EVERY_S: Final = 5.0
+GAUGES_EXPIRE_S: Final = 15
 CUMULATIVE: Final = frozenset({"counter", "histogram", "summary"})
 # Gauges are summed, except where a sum has no meaning.
 COMBINED_BY: Final[dict[str, Callable[[list[float]], float]]] = {
