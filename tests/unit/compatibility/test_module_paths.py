@@ -48,8 +48,9 @@ def test_a_former_path_runs_as_a_program(name):
 
 
 def test_source_manual_and_examples_use_todays_paths():
-    places = "nfvportal", "apps", "docs", "examples", "templates", "tools", ":!nfvportal/aliases.py"
-    text = output_of("git", "grep", "-hIE", r"(nfvportal|apps)\.", "--", *places)
+    places = "nfvportal", "apps", "docs", "examples", "templates", "tools"
+    tables = ":!nfvportal/aliases.py", ":!docs/reference/module-paths.md"
+    text = output_of("git", "grep", "-hIE", r"(nfvportal|apps)\.", "--", *places, *tables)
     names = set(re.findall(r"(?<![\w./-])(?:nfvportal|apps)(?:\.\w+)+", text))
     assert {name for name in names if current_name(name) != name} == set()
 
