@@ -14,6 +14,7 @@ import pytest
 
 from nfvportal import __version__
 from nfvportal.datapath.plane.jit.directory import cache_directory
+from tests import CHECKOUT
 from tests.bed.faults import dropped
 from tests.bed.network import PORTAL_ADDRESS, Host, ip, on
 from tests.bed.traffic import exchange, mirrored, repeating, session
@@ -23,6 +24,7 @@ from tests.system.upgrades.old_agents import archive_build
 from tests.unit.compatibility.history import has_release, release_extract
 
 RELEASE = "2019441"
+RELEASE_KERNELS = CHECKOUT / ".pytest_cache" / "release-kernels"
 GATEWAY, HOST, HEADQUARTERS = "b2-gw", "10.12.1.10", "10.20.0.10"
 pytestmark = pytest.mark.skipif(not has_release(RELEASE), reason="needs a full clone")
 
@@ -37,11 +39,12 @@ def old(tmp_path_factory):
     # The agent would compile at a low priority, which takes very long beside other tests.
     subprocess.run(
         [sys.executable, "-m", "apps.chains.agent.fast.warming"],
-        env=os.environ | variables | {"NUMBA_OPT": "0"},
+        env=os.environ | variables | {"NUMBA_OPT": "0", "NFV_CACHE_DIR": str(RELEASE_KERNELS)},
         cwd=folder,
         check=True,
     )
-    shutil.copytree(cache_directory(), source / "kernels", dirs_exist_ok=True)
+    for kernels in (RELEASE_KERNELS, cache_directory()):
+        shutil.copytree(kernels, source / "kernels", dirs_exist_ok=True)
     return {"cwd": folder, **variables}
 
 
