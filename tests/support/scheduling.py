@@ -15,9 +15,9 @@ from xdist.scheduler import LoadGroupScheduling
 
 PARTS = ("fast", "slow", "device", "demo", "system", "timing")
 DURATIONS = Path(__file__).with_name("durations.json")
-# The folder from which each worker takes batches first. Portals and labs use CPU time for as long as they run, so
-# each further one that slows them down adds work. Unit tests only fill their pauses.
-LANES = ("system", "system", "device", "unit")
+# Portals and labs use CPU time for as long as they run, so each further one that slows them down adds work.
+# This many workers begin with them. The others begin with unit tests, which only fill the pauses.
+NETWORKS_AT_ONCE = 2
 DRIVER_NICE, FILLER_NICE = -7, 5
 _worker_pids: list[int] = []
 
@@ -81,7 +81,7 @@ def pytest_collection_modifyitems(config, items):
 
 
 class BatchScheduling(LoadGroupScheduling):
-    """A worker whose folder is done helps with the others, but starts no further portal."""
+    """A worker whose own batches are done helps with the others, but starts no further portal."""
 
     def __init__(self, config, log):
         super().__init__(config, log)
@@ -92,12 +92,12 @@ class BatchScheduling(LoadGroupScheduling):
         return batch_of(nodeid) if group == nodeid else group
 
     def _assign_work_unit(self, node):
-        lane = LANES[int(node.gateway.id.removeprefix("gw")) % len(LANES)]
-        allowed = [batch for batch in self.workqueue if lane == "system" or not _has_portal(batch)]
+        runs_networks = int(node.gateway.id.removeprefix("gw")) < NETWORKS_AT_ONCE
+        allowed = [batch for batch in self.workqueue if runs_networks or not _has_portal(batch)]
         if not allowed:
             node.shutdown()
             return
-        own = [batch for batch in allowed if batch.startswith(f"tests/{lane}/")]
+        own = [batch for batch in allowed if batch.startswith("tests/unit/") != runs_networks]
         chosen = max(own or allowed, key=lambda batch: self._durations_s.get(batch, 0))
         self.workqueue.move_to_end(chosen, last=False)
         super()._assign_work_unit(node)
