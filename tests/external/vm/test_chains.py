@@ -1,6 +1,8 @@
 """A chain on the gateway."""
 
-from tests.external.vm.branch import OTHER_PORT, Branch, seen_as
+import pytest
+
+from tests.external.vm.branch import OTHER_PORT, Branch, new_branch, seen_as
 from tests.external.vm.machine import Machine
 from tests.external.vm.network import HOST, HQ_HOST
 from tests.external.vm.site_chain import site_chain
@@ -25,7 +27,15 @@ def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
     )
 
 
-def test_a_chain_filters_inbound_traffic_beside_qos(branch: Branch):
+@pytest.fixture
+def branch_with_numba(image):
+    with new_branch(image, has_numba=True) as made:
+        made.enrol()
+        yield made
+
+
+def test_a_chain_filters_inbound_traffic_beside_qos(branch_with_numba: Branch):
+    branch = branch_with_numba
     client = branch.network.hqhost
     wait_for_value(lambda: seen_as(client, HOST, OTHER_PORT), HQ_HOST, "it answers without the chain")
     with site_chain(branch), branch.changed(traffic_classes=["voice", "bulk"], internet_access="local"):
