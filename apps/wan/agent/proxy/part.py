@@ -33,6 +33,7 @@ class ProxyPart(Part):
         self._proxy = TcpProxy(context.state_dir, context.sample)
         self._faulty_since_s: dict[tuple[int, str], float] = {}
         self._routed: set[str] = set()
+        self._is_backhauled = False
         self._former = FormerPeers(lambda number: self._proxy.processes.reset({"lost": [number]}))
 
     async def reconcile(self) -> None:
@@ -52,13 +53,22 @@ class ProxyPart(Part):
 
     def _follow_routes(self) -> None:
         """A proxied connection needs no route to its other host, so it would outlive the withdrawal of one."""
+        pairs = self.state.specs_of(self.state.described)
         before, self._routed = self._routed, set()
-        for pair in (each for each in self.state.specs_of(self.state.described) if each.side == "a"):
+        was_backhauled, self._is_backhauled = self._is_backhauled, False
+        for pair in (each for each in pairs if each.side == "a"):
             self._routed.update(pair.remote_prefixes, pair.branch_prefixes)
             if pair.internet and pair.internet.adds_default_route:  # it leads to no other site
                 self._routed.discard(EVERYWHERE[4])
-        if withdrawn := before - self._routed:
-            self._proxy.processes.reset({"withdrawn": sorted(withdrawn), "routed": sorted(self._routed)})
+                self._is_backhauled = True
+        withdrawn = before - self._routed
+        if was_backhauled and not self._is_backhauled:
+            withdrawn.add(EVERYWHERE[4])
+        if withdrawn:
+            served = (prefix for pair in pairs if pair.side == "b" for prefix in pair.branch_prefixes)
+            self._proxy.processes.reset(
+                {"withdrawn": sorted(withdrawn), "routed": sorted({*self._routed, *served})}
+            )
 
     async def settle(self) -> None:
         """Wait until the process listens and connects, or has had its time."""
