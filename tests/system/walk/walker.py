@@ -33,6 +33,7 @@ from tests.system.walk.state import (
     HOSTS,
     HQ,
     HTTP,
+    SITES,
     STANDBY,
     TRANSLATED,
     WEB,
@@ -197,7 +198,9 @@ class Walk:
         if before.get(f"{flow.client[:2]}.internet") == "headquarters" and flow.port > 9000:
             sites.add("hq")
         names = {key[3:] for key in changed if key[:2] in sites or flow.destination == HQ}
-        if address(before, "hqa") != address(self.state, "hqa") and "hq" in sites:
+        if "hq" in sites and any(
+            address(before, f"{site}a") != address(self.state, f"{site}a") for site in sites & set(SITES)
+        ):
             return True  # the proxy has another address
         if names & {*SPARES, "standby"}:
             return True
