@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from django.db import transaction
 from django.db.models import Q
 
-from apps.wan.models import SitePair, Standby, TunnelEnd
+from apps.wan.models import SitePair, Standby, TunnelEnd, WanLink
 from apps.wan.services.announcements import LinkChange, announce_links
 from apps.wan.services.reports import MAX_AT_S, known_links, listed_rows, moment_of
 from apps.wan.services.rows import NAME
@@ -70,6 +70,10 @@ def tunnels_take(events: Sequence[Event]) -> None:
                 wan_link_id=link.id, device_id=device_id, **dict(zip(TOLD, told, strict=True))
             )
     with transaction.atomic():
+        # A link that is being deleted would fail the commit.
+        locked = WanLink.objects.filter(pk__in=[link.id for link in changed]).order_by("pk")
+        present = set(locked.select_for_update(no_key=True).values_list("pk", flat=True))
+        changed = {link: end for link, end in changed.items() if link.id in present}
         TunnelEnd.objects.bulk_create(
             changed.values(), update_conflicts=True, unique_fields=("wan_link", "device"), update_fields=TOLD
         )
