@@ -71,6 +71,7 @@ class ProviderData(TypedDict):
     provider: str
     state: str
     is_active: bool
+    impairment: str
     since_s: float | None
     message: str
 
@@ -89,6 +90,8 @@ class LinkData(TypedDict, total=False):
     name: str
     provider: str
     capacity_bps: int
+    measured_down_bps: int | None
+    measured_up_bps: int | None
     delay_ms: float | None
     state: LinkStateName
     direction: str

@@ -71,6 +71,8 @@ def _steering(known: Explanation, facts: Facts) -> Iterator[Step]:
         if link.get("is_break_out")
         else f"Crosses link {name} of site pair {pair}."
     )
+    if facts.get("is_spread"):
+        message += " Flow spreading may choose another of its links."
     yield Step("steering", "link", name, message, url=_pair_url(known, pair), position=at)
     if copy := trace.last("copy"):
         message = f"A copy goes over a second link, to {copy.value}."

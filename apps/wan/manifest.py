@@ -401,6 +401,7 @@ MANIFEST = AppManifest(
         "wan.PeerLoss": Retention(
             at="ended_at", days=397, per="site", rows_per=10_000, only={"ended_at__isnull": False}
         ),
+        "wan.MeasuredRate": Retention(at="at", days=32),
         "wan.FormerLink": Retention(at="left_at", days=397),
         "wan.FailoverEvent": Retention(
             at="detected_at", days=397, per="wan_link", rows_per=5_000, only={"restored_at__isnull": False}

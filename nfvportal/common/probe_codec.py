@@ -18,6 +18,9 @@ Layout (network byte order), 60 bytes:
 | 4 | rx_down | bit i: the sender does not hear link i (links sorted by name) |
 | 16 | tag | BLAKE2s of all before, keyed |
 
+A longer datagram begins with such a probe, which takes no ``seq`` of its own. From ``SIZES[0]`` on, the rest is padding
+that tests the path MTU. Below that it is a *note* and a second tag, over all before. Older gateways ignore notes.
+
 Source: the fields follow BFD (RFC 5880 section 4.1: sequence, state of the receiving side) with the echo of TWAMP
 (RFC 5357). Deviation: one fixed format, keyed BLAKE2s instead of the authentication types of RFC 5880.
 
@@ -48,6 +51,7 @@ _SIZE_SHIFT: Final = 3
 # Packets that a way may take, in bytes with their IPv4 header: of Ethernet, PPPoE, tunnels and cellular networks.
 SIZES: Final = (576, 1000, 1200, 1280, 1320, 1360, 1380, 1400, 1420, 1440, 1452, 1460, 1480, 1492, 1500)
 HEADER_BYTES: Final = 28
+MAX_NOTE_BYTES: Final = SIZES[0] - HEADER_BYTES - PROBE_BYTES - TAG_BYTES - 1
 
 FaultKind = Literal["length", "magic", "version", "tag", "link", "replay", "late", "unproven"]
 MAX_SEQ_RESTARTS: Final = 1024
@@ -132,6 +136,19 @@ def decode_probe(key: bytes, data: bytes) -> Probe | ProbeFault:
     return Probe(
         boot_id, link, seq, sent_ns, echo_sent_ns, held_us, down, *wishes, bool(flags & _FLAG_NO_LAN)
     )
+
+
+def encode_note(key: bytes, probe: Probe, note: bytes) -> bytes:
+    """Return a probe with up to ``MAX_NOTE_BYTES`` for the other gateway."""
+    body = encode_probe(key, probe) + note
+    return body + _tag(key, body)
+
+
+def decode_note(key: bytes, data: bytes) -> bytes | None:
+    """Return the note of a datagram, if it has an authentic one."""
+    body, tag = data[:-TAG_BYTES], data[-TAG_BYTES:]
+    is_note = 0 <= len(body) - PROBE_BYTES <= MAX_NOTE_BYTES and hmac.compare_digest(tag, _tag(key, body))
+    return body[PROBE_BYTES:] if is_note else None
 
 
 def _tag(key: bytes, body: bytes) -> bytes:

@@ -1,5 +1,6 @@
 """One end of the conversation that probes are: what to send, and what the peer's probes mean. No clock, no socket."""
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
@@ -10,7 +11,9 @@ from nfvportal.common.probe_codec import (
     SIZES,
     Probe,
     ReplayGuard,
+    decode_note,
     decode_probe,
+    encode_note,
     encode_probe,
     link_id,
 )
@@ -20,6 +23,8 @@ UNPROVEN_INTERVALS = 5
 # The largest size is tried once in so long, at least; the peer is told for a little longer that it came.
 SIZE_EVERY_S, SIZE_EVERY_INTERVALS = 1.0, 100
 SIZE_HEARD_TIMES = 1.2
+# A probe that has waited out an interruption of this length tells nothing about the link's round-trip time.
+INTERRUPTION_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +94,7 @@ class _Link:
         echoed_s: departure of our newest probe that the peer has heard here.
         sizes_s: number of a size -> when a probe of that size last arrived.
         told_class: number of the largest size that the peer says it heard lately.
+        advanced_s: when ``echoed_s`` last grew; ``resumed_s``: when it last did so after an interruption.
     """
 
     id: int
@@ -100,6 +106,8 @@ class _Link:
     quality: LinkQuality = field(default_factory=LinkQuality)
     sizes_s: dict[int, float] = field(default_factory=dict)
     told_class: int = 0
+    advanced_s: float = -math.inf
+    resumed_s: float = -math.inf
 
 
 class ProbeExchange:
@@ -114,6 +122,7 @@ class ProbeExchange:
 
     Attributes:
         lacks_lan: what our probes report; ``peer_lacks_lan``: what the peer's last one did.
+        note: the peer's newest note, until the caller sets it to ``None``.
 
     Complexity: O(1) a probe, but for the names of links that are not heard.
     """
@@ -122,6 +131,8 @@ class ProbeExchange:
         self, key: bytes, links: Sequence[str], interval_s: float, start: Start, now_s: float
     ) -> None:
         self.lacks_lan = self.peer_lacks_lan = False
+        self.note: bytes | None = None
+        self._noted = 0, 0  # start and departure of the newest note
         self._key = key
         self._names = sorted(links)
         self._patience_s = UNPROVEN_INTERVALS * interval_s
@@ -161,6 +172,12 @@ class ProbeExchange:
         probe = Probe(self._start.boot_id, link.id, link.seq, self._clock_ns(now_s))
         return encode_probe(self._key, probe).ljust(size_bytes - HEADER_BYTES, b"\0")
 
+    def send_note(self, name: str, now_s: float, note: bytes) -> bytes:
+        """Return a datagram that brings the peer a note."""
+        link = self._links[name]
+        probe = Probe(self._start.boot_id, link.id, link.seq, self._clock_ns(now_s))
+        return encode_note(self._key, probe, note)
+
     def told_class(self, name: str) -> int:
         """Return the number of the largest size of which the peer has heard one lately; 0: it does not say."""
         return self._links[name].told_class
@@ -169,8 +186,7 @@ class ProbeExchange:
         """Return what a datagram tells the detector; ``None``: nothing, and ``refused`` counts why."""
         link = self._links[name]
         if len(data) > PROBE_BYTES:
-            if self._guard.is_recent(link.id, decode_probe(self._key, data[:PROBE_BYTES])):
-                link.sizes_s[sum(size <= len(data) + HEADER_BYTES for size in SIZES)] = at_s
+            self._take_long(link, at_s, data)
             return None
         decoded = decode_probe(self._key, data)
         admitted = self._guard.admit(link.id, decoded, self._clock_ns(at_s))
@@ -203,12 +219,27 @@ class ProbeExchange:
         """How many datagrams were refused, by reason."""
         return {str(kind): count for kind, count in self._guard.refused.items()}
 
+    def _take_long(self, link: _Link, at_s: float, data: bytes) -> None:
+        probe = decode_probe(self._key, data[:PROBE_BYTES])
+        if not (isinstance(probe, Probe) and self._guard.is_recent(link.id, probe)):
+            return
+        if (note := decode_note(self._key, data)) is None:
+            link.sizes_s[sum(size <= len(data) + HEADER_BYTES for size in SIZES)] = at_s
+        elif probe.boot_id != self._noted[0] or probe.sent_ns > self._noted[1]:
+            self.note, self._noted = note, (probe.boot_id, probe.sent_ns)
+
     def _heard(self, name: str, link: _Link, probe: Probe) -> ProbeHeard:
-        rtt_ms = echoed_s = None
+        rtt_ms = echoed_s = counted_ms = None
         if self._guard.is_ours(probe.echo_sent_ns, self._clock_ns(link.heard_s)):
-            echoed_s = link.echoed_s = ((probe.echo_sent_ns or 0) - self._start.origin_ns) / 1e9
+            echoed_s = ((probe.echo_sent_ns or 0) - self._start.origin_ns) / 1e9
             rtt_ms = (link.heard_s - echoed_s) * 1e3 - probe.echo_held_us / 1e3
-        link.quality.add(probe.seq, link.heard_s, rtt_ms, probe.boot_id)
+            if link.heard_s - link.advanced_s > INTERRUPTION_S:
+                link.resumed_s = link.heard_s
+            if echoed_s != link.echoed_s:
+                link.echoed_s, link.advanced_s = echoed_s, link.heard_s
+            has_waited = echoed_s < link.resumed_s and rtt_ms > 1e3 * INTERRUPTION_S
+            counted_ms = None if has_waited else rtt_ms
+        link.quality.add(probe.seq, link.heard_s, counted_ms, probe.boot_id)
         link.told_class, self.peer_lacks_lan = probe.heard_class, probe.lacks_lan
         unheard = frozenset(self._names[index] for index in probe.rx_down if index < len(self._names))
         wishes = probe.is_avoided, probe.is_calm

@@ -30,6 +30,7 @@ from tests.benchmarks.wan_classes import classes_rows
 from tests.benchmarks.wan_gigabit import gigabit_rows
 from tests.benchmarks.wan_internet import bufferbloat_rows, internet_rows
 from tests.benchmarks.wan_link_types import link_type_rows
+from tests.benchmarks.wan_pipe import lines_rows
 from tests.benchmarks.wan_probing import probing_rows
 from tests.benchmarks.wan_proxy import proxy_rows
 from tests.benchmarks.wan_replay import replay_rows
@@ -246,9 +247,10 @@ def _restore(bed: WanBed, link: str, healed_s: float) -> float | None:
 
 
 def pipe_rows(options: BenchOptions) -> list[Row]:
-    """Return the goodput of one Multipath TCP connection over the three links, against their payload ceiling."""
+    """Return the goodput of one Multipath TCP connection over the three links, and the rows of ``wan_pipe.py``."""
     with wan_bed() as bed:
-        return [_aggregate(bed, options)]
+        aggregate = _aggregate(bed, options)
+    return [aggregate, *lines_rows(options)]
 
 
 def _aggregate(bed: WanBed, options: BenchOptions) -> Row:

@@ -88,8 +88,8 @@ def resolve(link, server, name, timeout_s=0.3):
 
 
 @contextlib.contextmanager
-def name_server(link):
-    """On a bound UDP socket, resolve every name to the address that the query came from. Nothing may cache that."""
+def name_server(link, answer=""):
+    """On a bound UDP socket, resolve every name to ``answer`` or the query's source. Nothing may cache that."""
     is_over = threading.Event()
 
     def serve():
@@ -98,7 +98,7 @@ def name_server(link):
             with contextlib.suppress(OSError):
                 query, client = link.recvfrom(512)
                 question = query[12 : query.index(b"\0", 12) + 5]
-                record = struct.pack("!HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(client[0])
+                record = struct.pack("!HHHIH", 0xC00C, 1, 1, 0, 4) + socket.inet_aton(answer or client[0])
                 link.sendto(query[:2] + struct.pack("!HHH4x", 0x8180, 1, 1) + question + record, client)
 
     thread = threading.Thread(target=serve)

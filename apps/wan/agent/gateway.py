@@ -26,6 +26,7 @@ from apps.wan.agent.qos.part import DuplicationPart, NamesPart, QueuesPart, Stee
 from apps.wan.agent.reservations.part import ReservationReportsPart, ReservationsPart
 from apps.wan.agent.routing.part import BgpPart
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.agent.spreading.part import SpreadingPart
 from apps.wan.agent.standby.part import ConnectionSyncPart, StandbyPart
 from apps.wan.agent.subflows.part import SubflowsPart
 from apps.wan.agent.telemetry.reporter import Reporter
@@ -90,6 +91,7 @@ class Gateway:
             DhcpPart(context, state),
             NamesPart(context, state),
             SteeringPart(context, state),
+            SpreadingPart(context, state),
             DuplicationPart(context, state),
             queues,
             ReservationReportsPart(reservations),

@@ -55,6 +55,9 @@ class InternetProviderSerializer(serializers.Serializer[Any]):
     provider = serializers.CharField()
     state = serializers.CharField(help_text="up, unverified, unknown or down")
     is_active = serializers.BooleanField(help_text="Whether new connections use it.")
+    impairment = serializers.CharField(
+        help_text="lossy or slow, if break-out prefers other providers for that."
+    )
     since_s = serializers.FloatField(allow_null=True)
     message = serializers.CharField()
 
@@ -66,6 +69,11 @@ class WanLinkSerializer(serializers.Serializer[WanLink]):
     name = serializers.CharField()
     provider = serializers.CharField()
     capacity_bps = serializers.IntegerField()
+    measured_down_bps = serializers.IntegerField(
+        allow_null=True,
+        help_text="What the link delivers to the branch, if that is measured and below its bandwidth.",
+    )
+    measured_up_bps = serializers.IntegerField(allow_null=True, help_text="The same from the branch.")
     delay_ms = serializers.FloatField(allow_null=True)
     state = serializers.ChoiceField(choices=LINK_STATES)
     direction = serializers.CharField()

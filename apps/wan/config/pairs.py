@@ -57,6 +57,7 @@ class SitePairs(Section):
             [
                 "internet_access",
                 "internet_fallback",
+                "internet_balances",
                 "internet_targets",
                 "internet_inbound",
                 "internet_allows_ssh",
@@ -64,7 +65,17 @@ class SitePairs(Section):
             ],
         ),
         Step("QoS", ["traffic_classes", "call_copies", "class_limits", "class_matches", "class_avoids"]),
-        Step("Bonding", ["has_tcp_proxy", "tcp_bypass", "has_disjoint_paths"]),
+        Step(
+            "Bonding",
+            [
+                "measures_rates",
+                "spreads_flows",
+                "has_tcp_proxy",
+                "proxies_ipv6",
+                "tcp_bypass",
+                "has_disjoint_paths",
+            ],
+        ),
         Step(
             "Failover", ["probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"]
         ),

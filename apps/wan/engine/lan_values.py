@@ -11,6 +11,8 @@ from nfvportal.common.inputs.values import quoted
 
 # Link-local like the ends of tunnels, and above both these and the addresses that clouds use.
 PROXY_POOL: Final = IPv4Network("169.254.192.0/18")
+# From the discard prefix of RFC 6666: no packet has such an address.
+PLACEHOLDER_PREFIX: Final = "100::4e46:"
 LABEL: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
 _DOMAIN: Final = re.compile(r"(?=.{1,180}\Z)[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*")
 
@@ -50,8 +52,19 @@ def network_of(own: str) -> str:
 
 
 def is_proxy_subnet(prefix: str) -> bool:
-    """Whether a virtual subnet is a single address that only the gateway's TCP proxy uses."""
+    """Whether a virtual subnet is a single address that only the gateway's TCP proxy uses, or its placeholder."""
+    if ":" in prefix:
+        return prefix.startswith(PLACEHOLDER_PREFIX)
     return prefix.endswith("/32") and IPv4Address(prefix[:-3]) in PROXY_POOL
+
+
+def placeholder_of(proxy_subnet: str) -> str:
+    """Return an IPv6 subnet without hosts, whose route leads spread flows over a further link.
+
+    >>> placeholder_of("169.254.192.1/32")
+    '100::4e46:c001/128'
+    """
+    return f"{PLACEHOLDER_PREFIX}{int(IPv4Address(proxy_subnet[:-3])) & 0xFFFF:x}/128"
 
 
 def parse_range(field: str, value: str, own: str) -> tuple[str, str]:

@@ -33,6 +33,8 @@ class Provider:
         delay_s: from that request until its reply was read.
         waiting_since_s: when the first request after that reply was sent.
         is_usable: whether existing connections stay on it.
+        is_impaired: whether it is lossy or slow; see ``provider_quality.py``.
+        is_sharing: whether it carries some hosts beside the active provider.
     """
 
     link: str
@@ -50,10 +52,12 @@ class Provider:
     held_until_s: float = -inf
     recovered_s: float = -inf
     flap_count: int = 0
+    is_impaired: bool = False
+    is_sharing: bool = False
 
     def due_targets(self, targets: Sequence[str], now_s: float) -> Sequence[str]:
         """Return the targets to ping now, and record the request."""
-        interval_s = INTERVAL_S[self.is_metered, self.is_active]
+        interval_s = INTERVAL_S[self.is_metered, self.is_active or self.is_sharing]
         if self.waiting_since_s < inf:
             is_retry = now_s - self.waiting_since_s < self._timeout_s + RETRY_S
             interval_s = TICK_S if is_retry else max(interval_s, BACKOFF_S)
@@ -109,6 +113,12 @@ def evaluate(providers: Collection[Provider], tunnels: Mapping[str, str], now_s:
         each.is_usable = each.is_active or (each.has_route and not has_failed and not is_reserve)
 
 
+def is_equal(provider: Provider, active: Provider, now_s: float) -> bool:
+    """Whether nothing but their order makes the active provider the better one, and both are fit for any traffic."""
+    is_fit = active.state in (UP, UNVERIFIED) and not (active.is_metered or active.is_drained)
+    return is_fit and provider.has_route and _rank(provider, now_s) == _rank(active, now_s)
+
+
 def _state(provider: Provider, tunnel: str, now_s: float, *, targets_work: bool) -> str:
     if provider.is_verified(now_s):
         return UP
@@ -124,4 +134,4 @@ def _rank(provider: Provider, now_s: float) -> tuple[int, ...]:
     if provider.state in (UNKNOWN, DOWN):
         return STATES.index(provider.state), not provider.is_active, provider.is_drained, provider.is_metered
     is_held = now_s < provider.held_until_s and not provider.is_active
-    return 0, provider.is_drained, is_held, provider.is_metered, provider.state != UP
+    return 0, provider.is_drained, is_held, provider.is_metered, provider.is_impaired, provider.state != UP

@@ -126,6 +126,11 @@ class GatewayLink:
         """Return the bit/s that one side can send."""
         return (side == "a" and self.upload_bps) or self.rate_bps
 
+    @property
+    def rates(self) -> Rates:
+        """Its configured bandwidth."""
+        return Rates(self.rate_from("a"), self.rate_bps)
+
 
 @dataclass(frozen=True, slots=True)
 class Subnet:
@@ -174,6 +179,7 @@ class Proxy:
         peer_hosts: those of the other site. The peer may open connections for no others.
         peer: the address that side ``a`` connects to; empty at side ``b``.
         bypass_ports, bypass_prefixes: of servers whose connections are not proxied.
+        hosts6, peer_hosts6, bypass_prefixes6: the same for IPv6. The gateways still connect over IPv4.
     """
 
     addresses: Annotated[tuple[str, ...], items(address(4), 1, MAX_SUBNETS)]
@@ -182,6 +188,9 @@ class Proxy:
     peer: Annotated[str, or_empty(address(4))] = ""
     bypass_ports: Annotated[tuple[int, ...], items(whole(1, 65_535), 0, MAX_LISTED)] = ()
     bypass_prefixes: Annotated[tuple[str, ...], items(prefix(4), 0, MAX_LISTED)] = ()
+    hosts6: Annotated[tuple[str, ...], items(prefix(6), 0, MAX_LISTED), OMIT] = ()
+    peer_hosts6: Annotated[tuple[str, ...], items(prefix(6), 0, MAX_LISTED), OMIT] = ()
+    bypass_prefixes6: Annotated[tuple[str, ...], items(prefix(6), 0, MAX_LISTED), OMIT] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,6 +202,7 @@ class QueuedClass:
         share: its guaranteed part of a link's rate.
         avoids: links that it uses only while no other works.
         copies: when its datagrams are also sent over a second link.
+        max_rtt_ms, max_loss_ratio: the branch adds a link beyond these to ``avoids``, at both gateways.
     """
 
     name: Annotated[str, _NAME]
@@ -200,6 +210,13 @@ class QueuedClass:
     match: Annotated[tuple[Match, ...], items(parse_match, 0, MAX_LISTED)] = ()
     avoids: Annotated[tuple[str, ...], items(_NAME, 0, MAX_LINKS)] = ()
     copies: Annotated[str, choice(*COPIES)] = "never"
+    max_rtt_ms: Annotated[float | None, number(0, 1e7), OMIT] = None
+    max_loss_ratio: Annotated[float | None, number(0, 1e7), OMIT] = None
+
+    @property
+    def has_thresholds(self) -> bool:
+        """Whether the quality of a link can make it a last resort."""
+        return self.max_rtt_ms is not None or self.max_loss_ratio is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,6 +238,7 @@ class InternetPolicy:
         adds_default_route: whether ``0.0.0.0/0`` is routed to the headquarters although it is no remote prefix.
         remote_prefixes: for a headquarters, the destinations that it does not translate.
         falls_back: whether traffic for the headquarters breaks out locally while no headquarters is reachable.
+        balances: whether local break-out distributes the hosts over the providers.
     """
 
     mode: Annotated[str, choice(*MODES)]
@@ -232,6 +250,7 @@ class InternetPolicy:
     adds_default_route: Annotated[bool, flag_of, OMIT] = False
     remote_prefixes: Annotated[tuple[str, ...], items(prefix(4), 0, MAX_MATCHES), OMIT] = ()
     falls_back: Annotated[bool, flag_of, OMIT] = False
+    balances: Annotated[bool, flag_of, OMIT] = False
 
     def uses(self, mode: str) -> bool:
         """Whether any traffic has this mode."""
@@ -308,6 +327,8 @@ class PairSpec:
         lacks_lan: set by the agent there, while no port to those has a carrier.
         has_fast_samples: whether every sample is sent, also without a lease.
         rtt_limits_ms, loss_limits: by which the portal steers classes; it gets fast samples when a link crosses one.
+        measures_rates: whether the links' rates are ceilings for what the branch measures.
+        spreads_flows: whether each unproxied flow gets a link of its own choice.
     """
 
     number: Annotated[int, whole(1, MAX_PAIR_NUMBER)]
@@ -344,6 +365,8 @@ class PairSpec:
     has_fast_samples: Annotated[bool, flag_of, Key("fast_samples"), OMIT] = False
     rtt_limits_ms: Annotated[tuple[float, ...], _LIMITS, OMIT] = ()
     loss_limits: Annotated[tuple[float, ...], _LIMITS, OMIT] = ()
+    measures_rates: Annotated[bool, flag_of, OMIT] = False
+    spreads_flows: Annotated[bool, flag_of, OMIT] = False
 
     def check(self) -> None:
         """Check what the fields say about each other."""
@@ -431,6 +454,18 @@ class PairSpec:
         """Return the index of the subnet whose link also carries the LAN prefixes of an IP version."""
         alike = {index for index, each in self.subnets.items() if version_of(each) == version}
         return min(alike & self.single_path or alike, default=None)
+
+    def carriers(self, version: int) -> list[int]:
+        """Return a subnet of an IP version for each link that is home to one, the default first.
+
+        Traffic of other subnets uses a link by taking the route of such a subnet, and so fails over with it.
+        """
+        default = self.default_subnet(version)
+        alike = [index for index, each in self.subnets.items() if version_of(each) == version]
+        by_link: dict[str, int] = {}
+        for index in sorted(alike, key=lambda index: (index != default, index)):
+            by_link.setdefault(self.home.get(index, ""), index)
+        return list(by_link.values())
 
     def prefixes_of(self, index: int) -> tuple[str, ...]:
         """Return a virtual subnet's prefix and, for the default subnet of an IP version, the LAN prefixes."""

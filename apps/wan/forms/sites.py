@@ -9,6 +9,7 @@ from django import forms
 
 from apps.wan.engine.internet_policy import HEADQUARTERS, OFF
 from apps.wan.models import SitePair
+from apps.wan.selectors.bonding import BONDING_FIELDS
 from apps.wan.services.branch_table import BranchSerializer as BranchSerializer
 from apps.wan.services.branch_table import branch_arguments, branch_rows
 from apps.wan.services.branches import Uplink, branch_add, branches_add, site_add
@@ -128,6 +129,8 @@ class BranchForm(FirstSiteForm):
 
     def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
         super().__init__(gateways, data)
+        for name in BONDING_FIELDS:
+            self.fields[name] = SitePair._meta.get_field(name).formfield(initial=True)  # type: ignore[union-attr,assignment]
         by_name = {gateway.name: gateway for gateway in gateways}
         self.fields["headquarters"].choices = [(name, name) for name in by_name]  # type: ignore[attr-defined]
         chosen = by_name.get(str((data or {}).get("headquarters", "")), gateways[0])
@@ -151,6 +154,7 @@ class BranchForm(FirstSiteForm):
                 [f"{name}_{end.pk}" for end in self.ends for name in ("rate", "provider")],
                 "Private lines to a headquarters interface; leave the others empty.",
             ),
+            Step("Use all links", BONDING_FIELDS),
         )
         for end in self.ends:
             self.fields[f"rate_{end.pk}"] = RateField(
@@ -209,6 +213,7 @@ class BranchForm(FirstSiteForm):
             settings={
                 "internet_access": fields["internet_access"],
                 "internet_fallback": fields["internet_fallback"] and bool(fields["internet_links"]),
+                **{name: fields[name] for name in BONDING_FIELDS},
             },
         )
         return pair.gateway_a, f"/wan/pairs/{pair.name}/", code

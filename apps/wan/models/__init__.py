@@ -12,6 +12,7 @@ from django.db.models.functions import Cast, Now
 
 from apps.wan.engine.traffic_classes import SWITCHES
 from apps.wan.formats.pair_spec import MAX_RANK
+from apps.wan.models.bonding import BondingSettings
 from apps.wan.models.diagnoses import Diagnosis as Diagnosis
 from apps.wan.models.history import PeerLoss as PeerLoss
 from apps.wan.models.internet import InternetSettings
@@ -22,7 +23,6 @@ from apps.wan.models.routing import BgpNeighbour as BgpNeighbour
 from apps.wan.models.routing import GatewayRouting as GatewayRouting
 from apps.wan.models.validators import (
     validate_avoids,
-    validate_bypass,
     validate_classes,
     validate_limits,
     validate_matches,
@@ -30,6 +30,7 @@ from apps.wan.models.validators import (
     validate_prefix,
     validate_prefixes,
 )
+from apps.wan.models.validators import validate_bypass as validate_bypass  # migrations name it here
 from nfvportal.portal.inventory.models import Device, Link, Site
 
 PREFIX_AS_INET = Cast("prefix", models.GenericIPAddressField())
@@ -50,7 +51,7 @@ def prefix_overlaps(prefixes: Iterable[str]) -> models.Q:
     return models.Q(*overlaps, _connector=models.Q.OR)
 
 
-class SitePair(InternetSettings):
+class SitePair(InternetSettings, BondingSettings):
     """Two gateways and the WAN links between them.
 
     Virtual subnets are on side ``a`` (the branch); ``remote_prefixes`` lie behind side ``b``.
@@ -108,24 +109,6 @@ class SitePair(InternetSettings):
     )
     hold_max_s = models.FloatField(
         "maximum hold-down (s)", default=60, validators=[MinValueValidator(0), MaxValueValidator(3600)]
-    )
-    has_tcp_proxy = models.BooleanField(
-        "TCP proxy",
-        default=False,
-        help_text="Relay plain TCP connections over MPTCP, so that they use all links.",
-    )
-    tcp_bypass = models.JSONField(
-        "TCP proxy bypass",
-        default=list,
-        blank=True,
-        validators=[validate_bypass],
-        help_text='Server ports and prefixes that are not proxied, e.g. ["22", "10.20.0.7/32"].',
-    )
-    has_disjoint_paths = models.BooleanField(
-        "disjoint paths",
-        default=False,
-        db_default=False,
-        help_text="Route the subflows of an MPTCP connection over different links, even if they share an address.",
     )
     has_fast_samples = models.BooleanField(
         "always send fast samples",
@@ -249,6 +232,11 @@ class WanLink(models.Model):
     drain = models.JSONField(null=True, blank=True, editable=False)
     # The branch gateway's last report on the link's Internet provider; see ``services/internet.py``.
     provider_report = models.JSONField(default=dict, db_default={}, blank=True, editable=False)
+    # When a gateway first said that it works. Until then it is being set up, and cannot fail.
+    first_up_at = models.DateTimeField(null=True, blank=True, editable=False)
+    # Of its newest ``MeasuredRate``.
+    measured_up_bps = models.BigIntegerField(null=True, blank=True, editable=False)
+    measured_down_bps = models.BigIntegerField(null=True, blank=True, editable=False)
 
     class Meta:
         verbose_name = "WAN link"

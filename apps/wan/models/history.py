@@ -36,6 +36,21 @@ class PeerLoss(models.Model):
         return f"{self.pair_name} from {self.began_at:%Y-%m-%d %H:%M:%S}"
 
 
+class MeasuredRate(models.Model):
+    """What a link could deliver from a moment on, until its next row. ``None`` is its configured bandwidth."""
+
+    wan_link = models.ForeignKey("wan.WanLink", on_delete=models.CASCADE, related_name="+", db_index=False)
+    at = models.DateTimeField(db_index=True)
+    up_bps = models.BigIntegerField(null=True)
+    down_bps = models.BigIntegerField(null=True)
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["wan_link", "at"], name="measured_rate_once")]
+
+    def __str__(self) -> str:
+        return f"link {self.wan_link_id} from {self.at:%Y-%m-%d %H:%M:%S}"
+
+
 class LanHost(models.Model):
     """A machine at a site. ``key`` is its MAC address or, behind a LAN router, its IP address.
 

@@ -12,6 +12,7 @@ from nfvportal.common.errors import InvalidInputError
 INTERNET_FIELDS = (
     "internet_access",
     "internet_fallback",
+    "internet_balances",
     "internet_classes",
     "internet_targets",
     "internet_inbound",
@@ -64,6 +65,12 @@ class InternetSettings(models.Model):
         db_default=False,
         help_text="Traffic through the headquarters breaks out locally while none is reachable. That skips the "
         "headquarters' service chain.",
+    )
+    internet_balances = models.BooleanField(
+        "balance break-out",
+        default=False,
+        db_default=False,
+        help_text="Distribute the hosts over the unmetered providers. Each host keeps one public address.",
     )
     internet_classes = models.JSONField(
         "Internet access by class",

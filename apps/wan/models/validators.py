@@ -41,7 +41,7 @@ def validate_prefixes(value: object) -> None:
 
 
 def validate_bypass(value: object) -> None:
-    """Accept a list of TCP ports, port ranges and IPv4 prefixes."""
+    """Accept a list of TCP ports, port ranges and prefixes."""
     if not isinstance(value, list) or len(value) > MAX_BYPASSED:
         raise ValidationError(
             f'must be a list of at most {MAX_BYPASSED} ports and prefixes like ["22", "10.20.0.7/32"]'
@@ -51,8 +51,6 @@ def validate_bypass(value: object) -> None:
     except InvalidInputError as error:
         raise ValidationError(error.limit) from error
     for item in filterfalse(is_port, value):
-        if ":" in str(item):
-            raise ValidationError(f"{item!r} is IPv6, which always bypasses the proxy")
         validate_prefix(item)
 
 

@@ -32,11 +32,15 @@ def provider_data(row: WanLink) -> ProviderData | None:
         )
     elif mtu_bytes := report.get("mtu_bytes"):
         message += f" Its path MTU is {mtu_bytes} bytes; break-out is limited to that."
+    impairment = (report.get("impairment") or "") if state != DOWN else ""
+    if impairment:
+        message += f" It is {impairment}, so new connections prefer another provider."
     return {
         "link": row.link.name,
         "provider": row.link.provider,
         "state": state,
-        "is_active": report.get("is_active", False),
+        "is_active": bool(report.get("is_active") or report.get("is_sharing")),
+        "impairment": impairment,
         "since_s": report.get("since_s"),
         "message": message,
     }

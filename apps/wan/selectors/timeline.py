@@ -21,6 +21,7 @@ from apps.wan.selectors.findings import (
 )
 from apps.wan.selectors.firewall import denial_findings
 from apps.wan.selectors.history import sql_rows
+from apps.wan.selectors.measured_rates import rate_findings, rate_steps, rate_tracks
 from apps.wan.selectors.minutes import gateway_minutes_sql, period_minutes_sql
 from nfvportal.plugins import Mark, Period, Series, SiteHistory, Track
 from nfvportal.portal.accounts.access import AnyUser
@@ -67,6 +68,8 @@ def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[
         replace(each, title=f"{each.title}, {len(shown)} of {total:,} links") if total > len(shown) else each
         for each in _link_tracks(site, shown, period)
     ]
+    steps = rate_steps(shown, period)
+    tracks += rate_tracks(shown, steps, period)
     tracks += _load_tracks(gateways, period)
     lost = list(headquarters_findings(site, served))
     marks = [
@@ -86,6 +89,7 @@ def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[
             for each in link_findings(link, served, (), period)
         ),
         *(each for link in links for each in link_findings(link, downtime, gateways, period)),
+        *rate_findings(links, steps),
         *denial_findings(site, period, addresses),
     ]
     return SiteHistory(tracks, [*marks, *failovers], findings)

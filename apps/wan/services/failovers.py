@@ -122,6 +122,7 @@ def link_reports_record(reports: Sequence[LinkReport]) -> set[int]:
             unique_fields=("wan_link", "device"),
             update_fields=(*LinkWord._fields, "mtu_bytes", "updated_at"),
         )
+        rows_update([each.row for each in records.values() if each.is_first_up], ["first_up_at"])
         failovers = [row for each in records.values() for row in each.changed_failovers.values()]
         for is_open in (False, True):  # a link has at most one open failover, also between two statements
             stored = [row for row in failovers if row.pk and (row.restored_at is None) == is_open]
@@ -137,6 +138,7 @@ class _LinkRecord:
 
     row: WanLink
     has_drills: bool
+    is_first_up: bool = False
     states: dict[int, LinkState] = field(default_factory=dict)
     failovers: list[FailoverEvent] = field(default_factory=list)
     changed_devices: set[int] = field(default_factory=set)
@@ -148,11 +150,20 @@ class _LinkRecord:
         """Apply a report; return what pages shall hear of it."""
         if not self._set_state(report) and not report.kind:
             return None
-        failover = self._add_failure(report) if report.kind == "failed" else None
+        if self.row.first_up_at is None and report.word.state in WORKING:
+            self.row.first_up_at, self.is_first_up = report.word.since, True
+        is_failure = report.kind == "failed" and not self._is_being_set_up(report)
+        failover = self._add_failure(report) if is_failure else None
         # The restore may have been recorded first.
         closed = self._close()
         event = "failover_recorded" if failover else "link_changed"
         return LinkChange(report.link, event, failover or closed, report.data.get("map"))
+
+    def _is_being_set_up(self, report: LinkReport) -> bool:
+        """Whether a gateway misses a link that has never worked, as until both ends have the tunnel's keys."""
+        first_up_at = self.row.first_up_at
+        is_new = first_up_at is None or report.word.since < first_up_at + MERGE_WITHIN
+        return is_new and report.data.get("has_worked") is False
 
     def _set_state(self, report: LinkReport) -> bool:
         known = self.states.get(report.device_id)
@@ -221,7 +232,10 @@ class _LinkRecord:
 def _locked_records(link_ids: set[int], since: datetime) -> dict[int, _LinkRecord]:
     """Lock links until the transaction ends: whatever follows from a state is written by one task at a time."""
     locked = (
-        WanLink.objects.filter(pk__in=link_ids).order_by("pk").select_for_update(no_key=True).only("pair")
+        WanLink.objects.filter(pk__in=link_ids)
+        .order_by("pk")
+        .select_for_update(no_key=True)
+        .only("pair", "first_up_at")
     )
     drilled = set(Drill.objects.filter(wan_link__in=link_ids).values_list("wan_link", flat=True))
     records = {row.pk: _LinkRecord(row, row.pk in drilled) for row in locked}

@@ -16,7 +16,7 @@ from nfvportal.portal.inventory.services import Actor, entity_save
 _COPIED: Final = (
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
     *("tcp_bypass", "traffic_classes", "class_matches", "class_limits", "call_copies", "has_disjoint_paths"),
-    "has_fast_samples",
+    *("has_fast_samples", "measures_rates", "spreads_flows", "proxies_ipv6"),
 )
 _COPIED_OF_LINKS: Final = ("kind", "capacity_bps", "upload_bps", "provider", "cost_per_gb", "monthly_gb")
 

@@ -10,6 +10,7 @@ from django.db.models import Q
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import LOCAL, MODES, OFF, UNMANAGED
 from apps.wan.engine.provider_health import STATES
+from apps.wan.engine.provider_quality import IMPAIRMENTS
 from apps.wan.models import SitePair, WanLink
 from apps.wan.services.announcements import announce_pairs
 from apps.wan.services.reports import known_links, listed_rows
@@ -29,7 +30,11 @@ PROVIDER: Final = Batch(
         "state": text(re.compile("|".join(STATES))),
         **dict.fromkeys(_FLAGS, lambda value: isinstance(value, bool)),
     },
-    {"mtu_bytes": count(68, 65_535)},
+    {
+        "mtu_bytes": count(68, 65_535),
+        "is_sharing": lambda value: isinstance(value, bool),
+        "impairment": text(re.compile("|".join(IMPAIRMENTS))),
+    },
 )
 
 
@@ -85,7 +90,7 @@ def providers_record(events: Sequence[Event]) -> set[int]:
                 "at_s", 0
             ):
                 continue
-            new = {name: row.get(name) for name in ("state", *_FLAGS, "mtu_bytes")}
+            new = {name: row.get(name) for name in ("state", *_FLAGS, *PROVIDER.optional)}
             if any(old.get(name) != value for name, value in new.items()):
                 changed.add(link.pair_id)
             since_s = old["since_s"] if new["state"] == old.get("state") else at_s

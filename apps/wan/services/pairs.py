@@ -46,6 +46,7 @@ EDITABLE = (
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
     *("has_tcp_proxy", "tcp_bypass", "traffic_classes", "class_matches", "class_avoids", "call_copies"),
     *("class_limits", "name_servers", "has_disjoint_paths", "has_fast_samples"),
+    *("measures_rates", "spreads_flows", "proxies_ipv6"),
     *INTERNET_FIELDS,
 )
 

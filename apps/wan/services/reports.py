@@ -55,7 +55,7 @@ FAILED: Final = Batch(
         "action_ms": _ms,
         "moves": _is_moves,
     },
-    {"map": _is_map},
+    {"map": _is_map, "has_worked": lambda value: isinstance(value, bool)},
 )
 RESTORED: Final = Batch("link_restored", {"link": _link, "up_at_s": _at_s}, {"map": _is_map})
 LINK_STATE: Final = Batch(

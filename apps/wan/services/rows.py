@@ -51,6 +51,11 @@ MINUTES: Final = Batch(
         },
     },
 )
+RATES: Final = Batch(
+    "rates",
+    {"at_s": number(0, 2**32), "link": text(NAME)},
+    {"up_bps": count(0, int(MAX_BPS)), "down_bps": count(0, int(MAX_BPS))},
+)
 VOLUMES: Final = Batch(
     "volumes",
     {"at_s": number(0, 2**32), "link": text(NAME), "name": text(NAME), "sent_bytes": count(0, 2**50)},

@@ -10,7 +10,7 @@ from django.core.exceptions import ValidationError
 from django.db.models import Func, JSONField
 
 from apps.wan.engine.addresses import of_version, version_of
-from apps.wan.engine.lan_values import PROXY_POOL
+from apps.wan.engine.lan_values import PROXY_POOL, placeholder_of
 from apps.wan.engine.zones import TRUSTED
 from apps.wan.formats.pair_spec import MAX_SUBNETS
 from apps.wan.models import LanNetwork, SitePair, VirtualSubnet, prefix_overlaps
@@ -78,12 +78,17 @@ def with_automatic(
         range(min(len(links), SUBFLOW_LIMIT) - len(spread)), _proxy_prefixes(pair), strict=False
     ):
         add(prefix, VirtualSubnet.PROXY, PROXY_INDEXES)
+    has_ipv6 = of_version(6, (each.prefix for each in subnets if each.is_default))
+    if pair.spreads_flows and has_ipv6 and not pair.name_servers:
+        for prefix in [each.prefix for each in subnets if each.origin == VirtualSubnet.PROXY]:
+            add(placeholder_of(prefix), VirtualSubnet.PROXY, PROXY_INDEXES)
     return subnets
 
 
 def _proxy_prefixes(pair: SitePair) -> Iterator[str]:
     """Yield those that the branch has, then free ones. Without any, the proxy uses fewer links."""
-    rows = VirtualSubnet.objects.filter(origin=VirtualSubnet.PROXY).order_by("index", "prefix")
+    rows = VirtualSubnet.objects.filter(origin=VirtualSubnet.PROXY, prefix__endswith="/32")
+    rows = rows.order_by("index", "prefix")
     yield from dict.fromkeys(rows.filter(pair__gateway_a=pair.gateway_a_id).values_list("prefix", flat=True))
     routing_lock()
     taken = set(rows.order_by().values_list("prefix", flat=True))

@@ -21,6 +21,7 @@ from apps.wan.services.gateway_load import load_ingest
 from apps.wan.services.lan_hosts import host_reports_ingest
 from apps.wan.services.lan_reports import site_reports_ingest
 from apps.wan.services.link_samples import link_batches_ingest
+from apps.wan.services.measured_rates import rates_ingest
 from apps.wan.services.reports import known_links, moment_of
 from apps.wan.services.reservation_reports import reservation_samples_ingest
 from apps.wan.services.rows import (
@@ -175,4 +176,5 @@ _BY_COLUMN: dict[str, _Ingest] = {
     "destinations": site_reports_ingest,
     **dict.fromkeys(("host_mac", "busy_host", "rule_key", "denied_by"), host_reports_ingest),
     "cpu_percent": load_ingest,
+    "down_bps": rates_ingest,
 }

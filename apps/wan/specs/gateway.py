@@ -19,7 +19,7 @@ from django.db.models import Count, OuterRef, Prefetch, Q, QuerySet, Subquery
 from django.template.defaultfilters import pluralize
 
 from apps.wan.engine.addresses import bypassed_ports, is_port, of_version, parse_shared
-from apps.wan.engine.class_limits import parse_limit
+from apps.wan.engine.class_limits import Limit, parse_limit
 from apps.wan.engine.lan_values import is_proxy_subnet
 from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
 from apps.wan.engine.zones import TRUSTED
@@ -263,7 +263,8 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
         bool(of_version(6, (row.prefix for row in subnets))),
     )
     probed = max(counts[pair.gateway_a_id], counts[pair.gateway_b_id])
-    limits = [parse_limit("class_limits", text) for text in pair.class_limits if side == "a"]
+    limits = [parse_limit("class_limits", text) for text in pair.class_limits]
+    watched = limits if side == "a" else []
     return PairSpec(
         number=pair.pk,
         name=pair.name,
@@ -289,6 +290,8 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
                 class_matches(pair, each),
                 tuple(pair.avoids_of(each.name)),
                 pair.call_copies if each.name == VOICE else "never",
+                _threshold(limits, each.name, "ms"),
+                _threshold(limits, each.name, "%", 0.01),
             )
             for each in CLASSES
             if pair.traffic_classes and each.name in (*pair.traffic_classes, OTHER)
@@ -298,10 +301,18 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
         has_disjoint_paths=pair.has_disjoint_paths,
         name_servers=tuple(pair.name_servers) if side == "a" else (),
         has_fast_samples=pair.has_fast_samples,
-        rtt_limits_ms=tuple(sorted({each.most for each in limits if each.unit == "ms"})),
-        loss_limits=tuple(sorted({each.most / 100 for each in limits if each.unit == "%"})),
+        rtt_limits_ms=tuple(sorted({each.most for each in watched if each.unit == "ms"})),
+        loss_limits=tuple(sorted({each.most / 100 for each in watched if each.unit == "%"})),
+        measures_rates=pair.measures_rates,
+        spreads_flows=pair.spreads_flows,
         rank=pair.headquarters_rank,
         served_prefixes=tuple(pair.remote_prefixes) if side == "b" and pair.headquarters_rank else (),
+    )
+
+
+def _threshold(limits: Iterable[Limit], name: str, unit: str, factor: float = 1) -> float | None:
+    return min(
+        (factor * each.most for each in limits if (each.name, each.unit) == (name, unit)), default=None
     )
 
 
@@ -344,7 +355,7 @@ def proxy_addresses(
         (pair.gateway_b_id, pair.remote_prefixes, "the headquarters' gateway in one of the remote prefixes"),
     ):
         known = _inner_addresses(gateway_id, interfaces)
-        known += [IPv4Address(each[:-3]) for each in networks if is_proxy_subnet(each)]
+        known += [IPv4Address(each[:-3]) for each in of_version(4, networks) if is_proxy_subnet(each)]
         firsts = [next((ip for ip in known if ip in ip_network(network)), None) for network in networks]
         found.append([str(ip) for ip in firsts if ip is not None])
         if not found[-1]:
@@ -383,15 +394,25 @@ def _proxy_spec(pair: SitePair, side: str, interfaces: Mapping[int, Sequence[Int
     other_id = pair.gateway_b_id if side == "a" else pair.gateway_a_id
     own = [f"{address}/32" for address in _inner_addresses(other_id, interfaces)]
     hosts = {"a": of_version(4, prefixes), "b": of_version(4, pair.remote_prefixes)}
-    return Proxy(
+    bypassed = own + [item for item in pair.tcp_bypass if not is_port(item)]
+    proxy = Proxy(
         addresses=tuple(branch if side == "a" else headquarters[:1]),
         hosts=tuple(hosts[side]),
         peer_hosts=tuple(hosts["b" if side == "a" else "a"]),
         peer=headquarters[0] if side == "a" else "",
         bypass_ports=tuple(ports),
-        bypass_prefixes=tuple(
-            proxy_bypass(pair, side, own + [item for item in pair.tcp_bypass if not is_port(item)])
-        ),
+        bypass_prefixes=tuple(proxy_bypass(pair, side, bypassed)),
+    )
+    hosts = {"a": of_version(6, prefixes), "b": of_version(6, pair.remote_prefixes)}
+    if not (pair.proxies_ipv6 and all(hosts.values())):
+        return proxy
+    held = (each for interface in interfaces.get(other_id, ()) for each in addresses_of(interface))
+    bypassed += [f"{each.ip}/128" for each in held if each.version == 6]
+    return replace(
+        proxy,
+        hosts6=tuple(hosts[side]),
+        peer_hosts6=tuple(hosts["b" if side == "a" else "a"]),
+        bypass_prefixes6=tuple(proxy_bypass(pair, side, bypassed, 6)),
     )
 
 

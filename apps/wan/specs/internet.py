@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from functools import lru_cache
-from ipaddress import IPv4Network, collapse_addresses
+from ipaddress import collapse_addresses, ip_network
 
 from apps.wan.engine.addresses import EVERYWHERE, of_version
 from apps.wan.engine.internet_policy import (
@@ -73,6 +73,7 @@ def internet_policy(pair: SitePair, side: str) -> InternetPolicy | None:
         tuple(map(_match, inbound)),
         adds_default_route=is_backhauled and EVERYWHERE[4] not in pair.remote_prefixes,
         falls_back=falls_back(pair),
+        balances=pair.internet_balances,
     )
 
 
@@ -81,11 +82,12 @@ def needs_proxy(pair: SitePair) -> bool:
     return pair.has_tcp_proxy or (uses_mode(pair, HEADQUARTERS) and EVERYWHERE[4] not in pair.tcp_bypass)
 
 
-def proxy_bypass(pair: SitePair, side: str, prefixes: list[str]) -> list[str]:
+def proxy_bypass(pair: SitePair, side: str, prefixes: list[str], version: int = 4) -> list[str]:
     """Return the prefixes that bypass the proxy: these, and all sites if it runs only for Internet access."""
     if pair.has_tcp_proxy:
-        return prefixes
+        return of_version(version, prefixes)
     if side == "b":
-        return [EVERYWHERE[4]]
-    internal = set(of_version(4, [*prefixes, *PRIVATE, *pair.remote_prefixes])) - {EVERYWHERE[4]}
-    return [str(network) for network in collapse_addresses(map(IPv4Network, internal))][:MAX_LISTED]
+        return [EVERYWHERE[version]]
+    internal = set(of_version(version, [*prefixes, *PRIVATE, *pair.remote_prefixes])) - {EVERYWHERE[version]}
+    networks = collapse_addresses(map(ip_network, internal))  # type: ignore[type-var]  # of one version
+    return [str(network) for network in networks][:MAX_LISTED]

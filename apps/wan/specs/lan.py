@@ -134,7 +134,9 @@ class LanSpecs:
             rules=rules,
             sites={name: prefixes for name, prefixes in self._sites.items() if name in named} or None,
             forwards=tuple(chain(*map(_forwards, forwards), *relayed.values())),
-            proxy_addresses=tuple(sorted({each[:-3] for each in own if is_proxy_subnet(each)})),
+            proxy_addresses=tuple(
+                sorted({each[:-3] for each in own if is_proxy_subnet(each) and ":" not in each})
+            ),
             counts_usage=counts_usage(row, has_networks=bool(networks)),
             helpers=tuple(sorted(set(row.connection_helpers))) if row else (),
             blocked_hosts=tuple(row.blocked_hosts) if row else (),

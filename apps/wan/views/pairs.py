@@ -13,6 +13,7 @@ from django.views.decorators.http import require_POST
 from apps.wan.forms.sites import BranchForm, BranchTableForm, FirstSiteForm
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors import pairs_of, site_addresses
+from apps.wan.selectors.bonding import bonding_hints
 from apps.wan.selectors.diagnoses import findings_of, gateway_runs
 from apps.wan.selectors.faults import proxy_warnings
 from apps.wan.selectors.kernel_warnings import pair_warnings
@@ -181,6 +182,7 @@ def _pair_page(request: HttpRequest, pair: SitePair) -> HttpResponse:
         "has_lab": not links.isdisjoint(lab_links()),
         "interval_ms": interval_ms,
         "detection_ms": interval_ms * pair.probe_multiplier,
+        "bonding_hints": bonding_hints(pair),
         "proxy_warnings": proxy_warnings(pair, findings_of([pair])),
         "lacks": {
             need.removeprefix("wan."): texts

@@ -13,6 +13,7 @@ from nfvportal.datapath.linux.netlink import (
     RTM_DELROUTE,
     RTM_NEWNEXTHOP,
     RTM_NEWROUTE,
+    RTM_NEWTCLASS,
     iter_messages,
 )
 from nfvportal.datapath.linux.numbers import SITE_PROTOCOL
@@ -101,9 +102,9 @@ class KernelWatch:
 
 
 def _matters(kind: int, payload: bytes) -> bool:
-    """Whether a notification needs a pass. Failovers, subflow detours and BGP updates are frequent and do not."""
+    """Whether a notification needs a pass. Failovers, detours, shaper rates and BGP updates are frequent and do not."""
     if kind == RTM_NEWNEXTHOP:
         return payload[2] != SITE_PROTOCOL
     if kind in (RTM_NEWROUTE, RTM_DELROUTE):
         return payload[5] not in BGP_PROTOCOLS and (kind, payload[5]) != (RTM_NEWROUTE, SITE_PROTOCOL)
-    return kind not in (NEW_ELEMENT, DELETE_ELEMENT, NEW_GENERATION)
+    return kind not in (NEW_ELEMENT, DELETE_ELEMENT, NEW_GENERATION, RTM_NEWTCLASS)

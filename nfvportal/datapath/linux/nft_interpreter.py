@@ -22,7 +22,7 @@ from nfvportal.datapath.linux.nft_expressions import (
     PacketState,
     UnknownError,
 )
-from nfvportal.datapath.linux.nftables import DIVERSION_CHAINS, GUARD_CHAINS, GUARD_TABLES
+from nfvportal.datapath.linux.nftables import BALANCING_CHAINS, DIVERSION_CHAINS, GUARD_CHAINS, GUARD_TABLES
 from nfvportal.datapath.linux.trace_records import TraceEvent
 
 OWN_TABLES: Final = "nfvportal_"
@@ -82,7 +82,9 @@ class Ruleset:
 
 
 def _only_diverts(chain: Json) -> bool:
-    is_diversion = chain["family"] == "netdev" or chain["name"].startswith(DIVERSION_CHAINS)
+    is_diversion = chain["family"] == "netdev" or chain["name"].startswith(
+        (DIVERSION_CHAINS, BALANCING_CHAINS)
+    )
     return bool(is_diversion and chain["table"].startswith(OWN_TABLES))
 
 

@@ -69,6 +69,7 @@ PROXY_MARK: Final = _marked_tables("TCP proxy", 0x4E440001, 1)[0]
 DIVERSION_MARKS: Final = _block(
     "Attachment points: inbound packets, until they are diverted", "mark", 0x4E440100, 256
 )
+CARRIER_MARKS: Final = _marked_tables("Spread flows and short transfers, at a headquarters", 0x4E440200, 256)
 TUNNEL_MARKS: Final = _marked_tables("Tunnels", 0x4E450000, 1 << 16)
 # Also the IDs of their nexthop objects.
 SITE_TABLES: Final = _marked_tables("Virtual subnets", 0x4E460000, 1 << 24)
@@ -90,6 +91,7 @@ INTERNET_RULE: Final = _one("Internet access", "rule priority", 9_200)
 LAN_RULE: Final = _one("LAN routes during an address overlap", "rule priority", 9_300)
 RESERVATION_RULE: Final = _one("Reservations", "rule priority", 9_400)
 DETOUR_RULE: Final = _one("QoS steering and disjoint paths", "rule priority", 9_500)
+CARRIER_RULE: Final = _one("Spread flows and short transfers", "rule priority", 9_510)
 # The first ones are for IPv6, whose prefixes are longer.
 SITE_RULES: Final = _block("Virtual subnets", "rule priority", 9_904, 130)
 HOST_RULES: Final = _block("Hosts", "rule priority", 20_000, 256)
@@ -123,6 +125,7 @@ PORT_FORWARDING: Final = _hook("Port forwards", "prerouting", -97, "nat")
 DNS_REDIRECTION: Final = _hook("Internet access: replace a failed resolver", "prerouting", -96, "nat")
 AFTER_DNAT: Final = _hook("Internet access: connections redirected into the site", "prerouting", -95)
 SUBFLOW_STEERING: Final = _hook("Disjoint paths", "prerouting", -90)
+FLOW_SPREADING: Final = _hook("Flow spreading", "prerouting", -89)
 
 PROXY_DISCARD: Final = _hook("TCP proxy: discard delayed SYN-ACKs", "input", -310)
 ZONES_INPUT: Final = _hook("Zones", "input", -14)

@@ -9,19 +9,19 @@ from dataclasses import replace
 from typing import Final
 
 from nfvportal.datapath.linux.commands import run_program
+from nfvportal.datapath.linux.htb import MAJOR as MAJOR
+from nfvportal.datapath.linux.htb import TICKS_PER_S, HtbClass, pack_class
 from nfvportal.datapath.linux.netlink import ALL_BITS, Netlink, QueueCounters, QueueNode
 from nfvportal.datapath.linux.numbers import QDISC_HANDLE
 from nfvportal.datapath.linux.repairs import record_repair
 
 HANDLE: Final = f"{QDISC_HANDLE:x}:"
-MAJOR: Final = QDISC_HANDLE << 16
 IFB_PREFIX: Final = "nfvq"
 _OUR_IFB: Final = re.compile(f"{IFB_PREFIX}[0-9]+(up|down)")
 # ``ctokens`` of struct tc_htb_xstats, in ticks of 64 ns: while it is negative, the class may not send.
 _CEILING_TOKENS: Final = struct.Struct("=16xi")
-_MAX_DEBT_TICKS: Final = 10**9 // 64
-# Number of a class -> the commands that create or change it. A parent's number is lower than its children's.
-Tree = Mapping[int, str]
+# The classes by their numbers, parents first. A parent's number is lower than its children's.
+Tree = Mapping[int, HtbClass]
 
 
 class HtbTrees:
@@ -51,10 +51,38 @@ class HtbTrees:
 
     def update(self, trees: Mapping[str, Tree]) -> None:
         """Change those of some trees that are installed, and leave all others alone."""
-        qdiscs = self._qdiscs()
-        for name in trees.keys() & self._installed.keys() & qdiscs.keys():
+        others = {
+            name for name in trees.keys() & self._installed.keys() if not self._retune(name, trees[name])
+        }
+        qdiscs = self._qdiscs() if others else {}
+        for name in others & qdiscs.keys():
             if _root(qdiscs[name]) == MAJOR:
                 self._install(name, trees[name], qdiscs[name])
+
+    def _retune(self, name: str, tree: Tree) -> bool:
+        """Change only the rates of an installed tree, without starting a program; return whether that sufficed."""
+        held, nodes = self._installed[name]
+        changed = [number for number in tree if held.get(number) != tree[number]]
+        if held.keys() != tree.keys() or any(held[each].qdisc != tree[each].qdisc for each in changed):
+            return False
+        if not changed:
+            return True
+        try:
+            self._set_classes(name, tree, changed)
+        except OSError:
+            return False
+        handles = {MAJOR + number for number in changed}
+        classes = self._kernel.queue_classes(socket.if_nametoindex(name))
+        nodes = {each for each in nodes if each.handle not in handles}
+        self._installed[name] = tree, nodes | {each for each in classes if each.handle in handles}
+        if self._is_in_debt(name, changed):
+            self._installed.pop(name)  # so that it is installed as a new tree
+            return False
+        return True
+
+    def _set_classes(self, name: str, tree: Tree, numbers: Collection[int]) -> None:
+        index = socket.if_nametoindex(name)
+        self._kernel.send_all([pack_class(index, number, tree[number]) for number in numbers])
 
     def counters(self, interfaces: Collection[str]) -> dict[tuple[str, int], QueueCounters]:
         """Return the counters of all classes, by interface and class number."""
@@ -83,7 +111,7 @@ class HtbTrees:
     def _is_in_debt(self, name: str, numbers: Collection[int]) -> bool:
         """Whether one of these classes is blocked for over a second. HTB keeps that debt when its rate changes."""
         return any(
-            handle - MAJOR in numbers and _CEILING_TOKENS.unpack_from(each.details)[0] < -_MAX_DEBT_TICKS
+            handle - MAJOR in numbers and _CEILING_TOKENS.unpack_from(each.details)[0] < -TICKS_PER_S
             for handle, each in self._kernel.queues(socket.if_nametoindex(name)).items()
         )
 
@@ -100,9 +128,17 @@ class HtbTrees:
             if _root(qdiscs):
                 run_program("tc", "qdisc", "delete", "dev", name, "root")
             lines.append(f"qdisc add dev {name} root handle {HANDLE} htb")
-        lines += [commands for number, commands in tree.items() if held.get(number) != commands]
-        run_program("tc", "-batch", "-", text="\n".join(lines))
-        if held and self._is_in_debt(name, [number for number in tree if held.get(number) != tree[number]]):
+        _run_tc(lines)
+        changed = [number for number in tree if held.get(number) != tree[number]]
+        self._set_classes(name, tree, changed)
+        _run_tc(
+            [
+                f"qdisc replace dev {name} parent {HANDLE}{number:x} {each.qdisc}"
+                for number, each in tree.items()
+                if each.qdisc != (held[number].qdisc if number in held else "")
+            ]
+        )
+        if held and self._is_in_debt(name, changed):
             self._install(
                 name, tree, self._qdiscs().get(name, [])
             )  # as a new tree, since it is no longer recorded
@@ -128,6 +164,11 @@ def prune_ifbs(kept: Collection[str]) -> None:
     for _, name in socket.if_nameindex():
         if _OUR_IFB.fullmatch(name) and name not in kept:
             run_program("ip", "link", "delete", name)
+
+
+def _run_tc(lines: Collection[str]) -> None:
+    if lines:
+        run_program("tc", "-batch", "-", text="\n".join(lines))
 
 
 def _root(qdiscs: Collection[QueueNode]) -> int:

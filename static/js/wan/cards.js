@@ -123,7 +123,12 @@ function update(card, link, nowS, streamStale) {
   setText(find(".since", card), sinceWords(link, nowS));
   setText(find(".tunnel", card), tunnelWords(link));
   setText(find(".metering", card), meteringWords(link));
-  setText(find(".narrow", card), link.mtuBytes ? `Path MTU: ${link.mtuBytes} bytes` : "");
+  const limits = [
+    link.measuredDownBps && `Measured download: ${rate(link.measuredDownBps)}`,
+    link.measuredUpBps && `Measured upload: ${rate(link.measuredUpBps)}`,
+    link.mtuBytes && `Path MTU: ${link.mtuBytes} bytes`,
+  ];
+  setText(find(".narrow", card), limits.filter(Boolean).join(". "));
   setText(find(".provider", card), [link.provider, link.delayMs ? `${link.delayMs} ms one way` : ""].filter(Boolean).join(" · "));
   setText(find(".big", card), rate(link.goodputBps));
   setText(find(".capacity", card), ` of ${rate(link.capacityBps)}`);

@@ -163,6 +163,8 @@ export class WanModel {
       fault: row.fault ?? "",
       isDrilled: this.drills.some((drill) => drill.link === row.name && drill.state === "running"),
       mtuBytes: valueOr(row.mtu_bytes),
+      measuredDownBps: valueOr(row.measured_down_bps),
+      measuredUpBps: valueOr(row.measured_up_bps),
       tunnel: row.tunnel ?? null,
       subnets: subnets.filter((subnet) => subnet.link === row.name),
       subflows: this.subflows.filter((flow) => flow.link === row.name && nowS < (flow.until_s ?? Infinity)).map(subflowOf),

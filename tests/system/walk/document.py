@@ -164,6 +164,10 @@ def _add_pair(add, site, own, hub):
         class_matches=[f"voice=udp:{UDP}", f"bulk=tcp:{TCP}"],
         call_copies="always" if own["copies"] else "never",
         has_disjoint_paths=own["disjoint"],
+        measures_rates=own["rates"],
+        spreads_flows=own["spread"],
+        proxies_ipv6=own["proxy6"],
+        internet_balances=own["balance"],
     )
 
 

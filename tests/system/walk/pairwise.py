@@ -4,6 +4,7 @@ import itertools
 import random
 
 from tests.system.walk.state import (
+    BONDING,
     BRANCHES,
     FIRST,
     HTTP,
@@ -25,7 +26,7 @@ FEATURES = {
     "classes": ({}, {"bulk": "headquarters"}),
     "slice": (None, {"protocol": "tcp", "functions": ["monitor"]}),
     "reservation": (None, {"protocol": "udp"}),
-    **dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback", "backup"), (False, True)),
+    **dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback", "backup", "bonding"), (False, True)),
 }
 
 
@@ -99,6 +100,7 @@ def configurations():
         for site, row in zip(reversed(BRANCHES), filter(None, both), strict=False):
             own = {name: values[at] for (name, values), at in zip(FEATURES.items(), row, strict=True)}
             own["b"] = {"subnet": 3, "zone": own.pop("zone"), "ipv6": "global"}
+            own |= dict.fromkeys(BONDING, own.pop("bonding"))
             own["attachment"] = {"covers_all_networks": True, "on_failure": "closed"}
             for slot, protocol, port, subnet in ((1, "udp", UDP, 1), (2, "tcp", HTTP, 3)):
                 target = f"10.{SITES[site]}.{subnet}.10"

@@ -12,6 +12,7 @@ CHAINS = ("chain", "guests", "nat")
 # The backup headquarters, and the standby of b2.
 BACKUP, BACKUP_ADDRESS, STANDBY = "h2", "203.0.113.6", "b2-gw2"
 
+BONDING = ("rates", "spread", "proxy6", "balance")
 FIRST = {"hq.connects": False, "b2.standby": False}
 for _site in SITES:
     _own = {"a": {"subnet": 1, "zone": "trusted", "ipv6": True}, "b": None, "rules": [], "usage": True}
@@ -26,6 +27,7 @@ for _site in SITES:
             "reservation": None,
         }
         _own |= dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback", "backup"), False)
+        _own |= dict.fromkeys(BONDING, False)
     FIRST |= {f"{_site}.{name}": value for name, value in _own.items()}
 
 

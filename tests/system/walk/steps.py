@@ -127,6 +127,7 @@ WEIGHTS = {
     "cut": 2,
 }
 WEIGHTS |= {"standby": 3, "guests": 3, "forward1": 2, "usage": 0.5, "disjoint": 0.5, "fallback": 0.5}
+WEIGHTS |= {"spread": 2, "proxy6": 2, "rates": 0.5}
 
 
 def draw_step(dice, state, undo):

@@ -55,6 +55,8 @@ def test_link_carries_units_state_fault_and_newest_measurement(client: Client) -
     fiber = links["fiber"]
     assert fiber == {
         "interval_s": None,
+        "measured_down_bps": None,
+        "measured_up_bps": None,
         "drain": None,
         "internet": None,
         "id": fiber["id"], "name": "fiber", "provider": "Northline", "capacity_bps": 50_000_000, "delay_ms": 5.0,

@@ -23,6 +23,7 @@ from apps.wan.services.failover_costs import (
     PAYLOAD_SHARE,
     failover_measure,
 )
+from apps.wan.services.reports import known_links
 from apps.wan.services.samples import BIN_COLUMNS, samples_copy
 from apps.wan.tasks import (
     ingest_gateway_samples,
@@ -36,6 +37,7 @@ from nfvportal.portal.inventory.models import Device, Link
 from tests.support.demo import failed_event, failover_make, restored_event
 from tests.support.examples import examples
 from tests.unit.wan.branches import branches_make, headquarters_make
+from tests.unit.wan.tunnel_reports import tell
 
 pytestmark = pytest.mark.django_db
 NOW_S = 1_790_000_000.0
@@ -502,3 +504,27 @@ def test_one_link_has_one_open_failover_says_the_database(pair: SitePair) -> Non
         failover_make("fiber")
     failover_make("fiber", restored_at=timezone.now())
     assert WanLink.objects.get(link__name="fiber").failovers.count() == 2
+
+
+def test_a_new_link_cannot_fail_until_it_has_worked(pair):
+    WanLink.objects.update(first_up_at=None)
+    record_failover(failed_event("fiber", at_s=NOW_S, has_worked=False).pk)
+    record_restore(restored_event("fiber", at_s=NOW_S + 11).pk)
+    record_failover(failed_event("fiber", "gw-b", NOW_S + 1, has_worked=False).pk)
+    assert not FailoverEvent.objects.exists()
+    record_failover(
+        failed_event("fiber", at_s=NOW_S + 60, has_worked=False).pk
+    )  # after a restart of the agent
+    assert FailoverEvent.objects.count() == 1
+
+
+def test_a_tunnel_report_of_a_link_that_is_deleted_meanwhile_is_dropped(pair, monkeypatch):
+    def found_and_deleted(keys):
+        found = known_links(keys)
+        WanLink.objects.filter(link__name="fiber").delete()
+        return found
+
+    Link.objects.filter(name="fiber").update(tunnel_port=40_001)
+    monkeypatch.setattr("apps.wan.services.tunnels.known_links", found_and_deleted)
+    tell("gw-a")
+    assert not TunnelEnd.objects.exists()

@@ -159,3 +159,24 @@ def test_loss_on_the_last_link_raises_an_alarm(pair, other_state, is_alarm):
         )
     reconcile()
     assert [row.subject for row in Alarm.objects.filter(kind="wan.poor_quality")] == ["fiber"] * is_alarm
+
+
+def test_a_measured_rate_shows_on_the_link_and_the_timeline(gateway, timeline, pair):
+    def shown():
+        gateway.deliver()
+        rows = timeline.client.get("/api/v1/wan/links/").json()["results"]
+        return next(
+            (row["measured_down_bps"], row["measured_up_bps"]) for row in rows if row["name"] == "fiber"
+        )
+
+    type(pair).objects.update(measures_rates=True)
+    gateway.sample(link="fiber", up_bps=None, down_bps=5_000_000)
+    gateway.run(120)
+    assert shown() == (5_000_000, None)
+    gateway.sample(link="fiber", up_bps=None, down_bps=None)
+    gateway.run(120)
+    assert shown() == (None, None)
+    answer = timeline(360)
+    (track,) = (each for each in answer["tracks"] if each["name"] == "wan.measured_download")
+    assert set(track["series"][0]["values"]) == {5, 50, None}
+    assert messages(answer) == ["The download of fiber was slower than its bandwidth for 1 min."]

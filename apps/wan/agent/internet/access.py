@@ -17,6 +17,7 @@ from apps.wan.agent.internet.rules import (
     branch_rules,
     headquarters_guard,
     headquarters_rules,
+    name_sets,
 )
 from apps.wan.agent.shared.learned_names import LearnedNames
 from apps.wan.agent.shared.marks import HEADQUARTERS_MARK, id_of, provider_mark
@@ -25,6 +26,7 @@ from apps.wan.agent.shared.resolvers import ProviderResolvers
 from apps.wan.agent.shared.uplinks import Uplinks, look_around
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF
+from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
 from nfvportal.agent.guard import Guard
 from nfvportal.common.errors import InvalidInputError
@@ -60,6 +62,7 @@ class InternetAccess:
         self._uplinks, self._resolvers = KnownUplinks(), ProviderResolvers()
         self._names = LearnedNames()
         self._branch: tuple[InternetPolicy, Networks] | None = None
+        self._classes: Sequence[QueuedClass] = ()
         self._hub_rules = ""
         self._marks: set[int] = set()
         self._installing = asyncio.Lock()
@@ -93,8 +96,11 @@ class InternetAccess:
         networks = await asyncio.to_thread(_networks, pairs, branch, backhauled, uplinks) if managed else None
         networks = networks and replace(networks, shared=state.shared_uplinks)
         self._branch = (policy, networks) if policy and networks else None
+        steered = [with_avoided(pair, state.feedback.get(pair.number, {})) for pair in branch[:1]]
+        self._classes = [each for pair in steered for each in pair.classes]
         self._hub_rules = headquarters_rules(backhauled, networks) if backhauled and networks else ""
         await self._install()
+        state.name_sets = name_sets(policy) if policy else {}
         was_backhauled, self._is_backhauled = self._is_backhauled, bool(policy and policy.uses(HEADQUARTERS))
         if was_backhauled and not self._is_backhauled:  # they have no NAT, and it cannot be added
             await asyncio.to_thread(delete_connections, HEADQUARTERS_MARK)
@@ -171,7 +177,9 @@ class InternetAccess:
     async def _install(self) -> None:
         async with self._installing:
             exits = await self.providers.exits()
-            text = (branch_rules(*self._branch, exits) if self._branch else "") + self._hub_rules
+            text = (
+                branch_rules(*self._branch, exits, self._classes) if self._branch else ""
+            ) + self._hub_rules
             try:
                 await asyncio.to_thread(self._table.ensure, text)
             except OSError as error:

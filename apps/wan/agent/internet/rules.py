@@ -6,15 +6,15 @@ deleting the conntrack entry (``nf_nat_oif_changed``), so that the next packet g
 An inbound connection gets the mark of the provider or tunnel that it came by, and only its replies are steered.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from apps.wan.agent.shared.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS
 from apps.wan.agent.shared.nft import interface_set, matches_of, prefix_set
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
-from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
-from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, quoted
+from apps.wan.formats.pair_spec import InternetPolicy, PairSpec, QueuedClass
+from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set, quoted
 from nfvportal.datapath.linux.numbers import (
     AFTER_DNAT,
     AFTER_SNAT,
@@ -32,6 +32,10 @@ TABLE: Final = "nfvportal_wan_internet"
 UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
 # Of connections from the Internet that came through the first headquarters, and through the others.
 FROM_TUNNEL_MARKS: Final = (INTERNET_CONNECTIONS[3], *INTERNET_CONNECTIONS[16:32])
+# Balancing sorts hosts by the last bits of their addresses.
+HOST_GROUPS: Final = 32
+# The resolver adds the addresses of a class's DNS names here before it answers. Soon after, the rules list them.
+_NAMES, _NAMES_LIMITS = "names{}", "size 4096; flags timeout; timeout 1m"
 _DNS: Final = "meta l4proto { tcp, udp } th dport 53"
 _HEADER_BYTES: Final = {4: 40, 6: 60}
 _DROP_UNTRANSLATED: Final = f"ct status & snat == 0 ct mark set {UNTRANSLATED_MARK:#x} drop"
@@ -81,6 +85,10 @@ class Exits:
         kept_hosts: mark of a backup provider -> the hosts whose new connections join their open ones there.
         mtus: uplink -> its path MTU, if that is below the interface's.
         lost_resolvers: name servers of failed providers. Their queries go to ``resolver``.
+        shares: the mark for each of ``HOST_GROUPS``; empty if the active provider takes all.
+        own_resolvers: mark -> the name servers of that provider, which may answer only its own customers.
+        links: mark -> link, of those that work.
+        dead: the uplinks through which nothing replies.
     """
 
     marks: tuple[int, ...] = ()
@@ -88,17 +96,42 @@ class Exits:
     mtus: Mapping[str, int] = field(default_factory=dict)
     lost_resolvers: frozenset[str] = frozenset()
     resolver: str = ""
+    shares: tuple[int, ...] = ()
+    own_resolvers: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
+    links: Mapping[int, str] = field(default_factory=dict)
+    dead: frozenset[str] = frozenset()
+
+    def mark_of(self, host: str) -> int:
+        """Return the provider of an IPv4 host that is not kept elsewhere."""
+        return self.shares[int(host.rpartition(".")[2]) % HOST_GROUPS] if self.shares else self.marks[0]
 
 
-def branch_rules(policy: InternetPolicy, networks: Networks, exits: Exits) -> str:
-    """Return the tables of a branch."""
+def name_sets(policy: InternetPolicy) -> dict[str, list[str]]:
+    """Return the sets that the addresses of each DNS name belong in, as dnsmasq writes them."""
+    names = [(at, match.name) for at, each in enumerate(policy.classes) for match in each.match if match.name]
+    return {
+        name: [
+            f"{version}#{family}#{TABLE}#{_NAMES.format(at)}"
+            for at in sorted({at for at, other in names if f".{name}".endswith(f".{other}")})
+            for version, family in FAMILIES.items()
+        ]
+        for _, name in names
+    }
+
+
+def branch_rules(
+    policy: InternetPolicy, networks: Networks, exits: Exits, classes: Sequence[QueuedClass] = ()
+) -> str:
+    """Return the tables of a branch. Its QoS ``classes`` avoid the providers of their last-resort links."""
     ipv4 = [
         *_firewall(policy, networks, 4, _clamps(exits, 4)),
+        *_break_out(exits if policy.uses(LOCAL) else Exits(), classes),
         *_steering(policy, networks, exits if policy.uses(LOCAL) else Exits()),
         *_return_path(networks),
         *_branch_nat(networks),
     ]
-    return _table(4, networks, ipv4) + _table(6, networks, _firewall(policy, networks, 6, _clamps(exits, 6)))
+    ipv6 = _firewall(policy, networks, 6, _clamps(exits, 6), exits.dead)
+    return _table(4, networks, ipv4) + _table(6, networks, ipv6)
 
 
 def headquarters_rules(pairs: Iterable[PairSpec], networks: Networks) -> str:
@@ -157,6 +190,47 @@ def _use(mark: int) -> str:
     return f"ct mark set {mark:#x} meta mark set {mark:#x} accept"
 
 
+def _break_out(providers: Exits, classes: Sequence[QueuedClass]) -> Iterator[str]:
+    """Yield the chains that select a new connection's provider."""
+    marks, shares = providers.marks, providers.shares
+    groups = {mark: [f"0.0.0.{at}" for at, each in enumerate(shares) if each == mark] for mark in marks[1:]}
+    yield chain(
+        "by_host",
+        "",
+        *(f"ip saddr {listed(hosts)} {_use(mark)}" for mark, hosts in providers.kept_hosts.items()),
+        *(
+            f"ip saddr & 0.0.0.{HOST_GROUPS - 1} == {listed(own)} {_use(mark)}"
+            for mark, own in groups.items()
+            if own
+        ),
+        _use(marks[0]) if marks else _reject(4, "no provider is available"),
+    )
+    used, detours = {*marks[:1], *shares, *providers.kept_hosts}, {}
+    for each in classes:
+        allowed = [mark for mark, link in providers.links.items() if link not in each.avoids]
+        if allowed and any(providers.links.get(mark) in each.avoids for mark in used):
+            detours[each.name] = _use(allowed[0])
+    yield chain(
+        "break_out",
+        "",
+        *(f"ip daddr {listed(own)} {_DNS} {_use(mark)}" for mark, own in providers.own_resolvers.items()),
+        *(
+            f"{match} {detours.get(each.name, 'goto by_host')}"
+            for each in sorted(classes if detours else (), key=lambda each: not each.match)
+            for match in (matches_of(each.match) if each.match else ("meta l4proto != 0",))
+        ),
+        "goto by_host",
+    )
+
+
+def _class_matches(policy: InternetPolicy, version: int) -> Iterator[tuple[str, str]]:
+    """Yield the mode of each class with each of its alternatives."""
+    for at, each in enumerate(policy.classes):
+        yield from ((each.mode, match) for match in matches_of(each.match, version))
+        if any(match.name for match in each.match):
+            yield each.mode, f"{FAMILIES[version]} daddr @{_NAMES.format(at)}"
+
+
 def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> Iterator[str]:
     marks, lost = providers.marks, ""
     if providers.resolver and policy.mode == LOCAL:
@@ -164,12 +238,6 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
         yield chain(
             "lost_resolvers", DNS_REDIRECTION, f"iifname != @uplinks {lost} dnat to {providers.resolver}"
         )
-    yield chain(
-        "break_out",
-        "",
-        *(f"ip saddr {listed(hosts)} {_use(mark)}" for mark, hosts in providers.kept_hosts.items()),
-        _use(marks[0]) if marks else _reject(4, "no provider is available"),
-    )
     exits = {
         LOCAL: "goto break_out",
         HEADQUARTERS: f"ct mark set {HEADQUARTERS_MARK:#x} accept",
@@ -199,7 +267,7 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
         else "",
         "ip daddr @private accept",
         "ip daddr @nearby accept",
-        *(f"{match} {exits[each.mode]}" for each in policy.classes for match in matches_of(each.match)),
+        *(f"{match} {exits[mode]}" for mode, match in _class_matches(policy, 4)),
         exits[policy.mode],
     )
     yield chain(
@@ -258,8 +326,16 @@ def _branch_nat(networks: Networks) -> Iterator[str]:
 
 
 def _firewall(
-    policy: InternetPolicy, networks: Networks, version: int, clamps: Collection[str] = ()
+    policy: InternetPolicy,
+    networks: Networks,
+    version: int,
+    clamps: Collection[str] = (),
+    dead: Collection[str] = (),
 ) -> Iterator[str]:
+    """Yield the chains. IPv6 cannot change its provider, so clients must learn at once that it is ``dead``."""
+    for at, each in enumerate(policy.classes):
+        if any(match.name for match in each.match):
+            yield named_set(_NAMES.format(at), f"ipv{version}_addr; {_NAMES_LIMITS}", ())
     exceptions = list(matches_of(policy.inbound, version))
     trusted = [match for match in exceptions if " saddr " in match]
     ports = [match for match in exceptions if " dport " in match]
@@ -294,18 +370,16 @@ def _firewall(
     else:
         public = "ip6 saddr != @private ip6 daddr != @private ip6 daddr != @internal"
         allowed = [public] if policy.mode == LOCAL else []
-    restricted = [each for each in policy.classes if version == 6 and each.mode != LOCAL]
+    restricted = [match for mode, match in _class_matches(policy, version) if version == 6 and mode != LOCAL]
+    refusals = ('meta l4proto tcp reject with tcp reset comment "{}"', _reject(6, "{}")) if dead else ()
     yield chain(
         "to_provider",
         "",
         "ct state { invalid, untracked } drop",  # NAT skips these
         *clamps,
         "ct direction reply accept",
-        *(
-            f"{match} {_reject(6, 'this class may not use IPv6 break-out')}"
-            for each in restricted
-            for match in matches_of(each.match, 6)
-        ),
+        *(f"{match} {_reject(6, 'this class may not use IPv6 break-out')}" for match in restricted),
+        *(f"oifname {quoted(dead)} ct state new {each.format('the provider is down')}" for each in refusals),
         *(f"{match} accept" for match in allowed),
         _reject(version, "this traffic may not leave by a provider"),
     )

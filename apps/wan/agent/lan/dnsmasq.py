@@ -1,8 +1,10 @@
 """The configuration of dnsmasq for LAN networks. Source: dnsmasq(8)."""
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+import secrets
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from ipaddress import ip_interface
+from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from apps.wan.agent.shared.part import ProviderDns
@@ -28,6 +30,8 @@ from apps.wan.formats.lan_spec import MAX_HOSTS, LanSpec, Network
 _NO_HOST_NAME: Final = re.compile("[0-9]+[smhdw]?|ignore|infinite")
 # Browsers load their proxy settings from a host of this name.
 _NO_WPAD: Final = ("dhcp-name-match=set:wpad,wpad", "dhcp-ignore-names=tag:wpad")
+# Answers from the cache reach no set, and a new agent does not know their addresses. This line restarts dnsmasq.
+_EMPTY_CACHE: Final = f"# {secrets.token_hex(8)}"
 
 
 class Upstream(NamedTuple):
@@ -36,11 +40,13 @@ class Upstream(NamedTuple):
     Args:
         mode: of Internet access; empty if it is unmanaged.
         remote: the prefixes of other sites.
+        name_sets: see ``GatewayState``.
     """
 
     mode: str = ""
     provider: ProviderDns | None = None
     remote: Collection[str] = ()
+    name_sets: Mapping[str, Sequence[str]] = MappingProxyType({})
 
 
 class NameServer(NamedTuple):
@@ -73,6 +79,9 @@ def dns_lines(lan: LanSpec, upstream: Upstream) -> Iterator[str]:
     for network in lan.networks:
         # By address too, so that other sites can query it through the tunnels.
         yield from (f"interface={network.device}", f"listen-address={_ip(network.address)}")
+    if upstream.name_sets:
+        yield _EMPTY_CACHE
+        yield from (f"nftset=/{name}/{','.join(sets)}" for name, sets in upstream.name_sets.items())
     servers = name_servers(lan, upstream)
     if all(each.domain != dns.domain for each in servers):
         yield f"local=/{dns.domain}/"

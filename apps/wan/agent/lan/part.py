@@ -91,7 +91,7 @@ class DhcpPart(Part):
         lan = state.settings.lan if state.is_active else NO_LAN
         pairs = state.specs_of(state.described) if lan.networks else ()
         remote = {each for pair in pairs for each in _other_site(pair) if not is_default_route(each)}
-        upstream = Upstream(state.internet_mode, state.provider_dns, remote)
+        upstream = Upstream(state.internet_mode, state.provider_dns, remote, state.name_sets)
         await asyncio.to_thread(server.reconcile, self.users(), state.shared_addresses, lan, upstream)
         failed = self._name_servers.unresponsive(name_servers(lan, upstream), time.monotonic())
         state.set_findings(self, [*map(_rejection, server.rejected), *map(_no_response, failed)])

@@ -1,10 +1,13 @@
 """Turns the prober's quality windows into samples, with what each link has carried. For the probing thread."""
 
+import socket
 import time
 from collections.abc import Mapping, Sequence
 
 from apps.wan.agent.links.site_pair import QualityWindow
 from apps.wan.agent.shared.part import GatewayState
+from apps.wan.engine.link_condition import LinkCondition
+from apps.wan.engine.reservations import Rates
 from apps.wan.formats.pair_spec import GatewayLink
 from nfvportal.datapath.linux.netlink import InterfaceCounters, Netlink
 
@@ -25,6 +28,14 @@ class LinkSamples:
         """Close the socket."""
         self._kernel.close()
 
+    def line_bytes(self, link: GatewayLink) -> tuple[int, int] | None:
+        """Return what a link's uplink, or else its interface, has received and sent; ``None`` if that is gone."""
+        try:
+            name = self._state.uplinks.links.get(link.name, link.interface)
+            return self._kernel.carried_bytes(socket.if_nametoindex(name))
+        except OSError:
+            return None
+
     def columns(self, windows: Sequence[QualityWindow]) -> dict[str, list[object]]:
         """Return one row per window, and offer the links' states and round trips to the other parts."""
         state = self._state
@@ -34,6 +45,8 @@ class LinkSamples:
         self._last = time.monotonic(), self._kernel.counters()
         rates = [self._link_rates(window.link) for window in windows]
         own_rates = [self._rates(window.link, window.link.interface) for window in windows]
+        for window, (rx_bps, tx_bps) in zip(windows, rates, strict=True):
+            self._note_condition(window, rx_bps or 0, tx_bps or 0)
         self._began.update((window.link.name, self._last) for window in windows)
         if len(self._began) > len(windows) and len(self._began) > sum(
             len(pair.links) for pair in state.running
@@ -53,6 +66,14 @@ class LinkSamples:
             "peer_rx_bps": [rx_bps for rx_bps, _ in own_rates],
             "probe_gap_ms_max": [window.gap_ms_max for window in windows],
         }
+
+    def _note_condition(self, window: QualityWindow, rx_bps: int, tx_bps: int) -> None:
+        conditions, link = self._state.conditions, window.link
+        condition = conditions.get(link.name) or conditions.setdefault(link.name, LinkCondition())
+        load = Rates(tx_bps, rx_bps) if window.pair.side == "a" else Rates(rx_bps, tx_bps)
+        rates = self._state.rates_of(window.pair, link)
+        condition.state = window.state
+        condition.add(window.interval_s, window.rtt_ms, window.loss_ratio, load, rates)
 
     def _link_rates(self, link: GatewayLink) -> _Rates:
         """Return the rates of a link's interface, or of its uplink without the other tunnels on that."""

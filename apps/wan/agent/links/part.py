@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import time
 from collections.abc import Callable, Iterable, Mapping
 from operator import attrgetter
 from typing import Final
@@ -13,14 +14,19 @@ from apps.wan.agent.links.prober import Prober
 from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.links.site_pair import SitePair, Surface
+from apps.wan.agent.links.site_routes import carrier_rules
 from apps.wan.agent.links.stall_profiles import StallProfiles
 from apps.wan.agent.shared.exits import exit_of
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.engine.reservations import Rates
 from apps.wan.formats.gateway_spec import AskedPair
+from apps.wan.formats.link_feedback import Feedback, feedback_of
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.neighbours import make_room_for_neighbours
+from nfvportal.datapath.linux.numbers import CARRIER_MARKS, STEERING_PROTOCOL
+from nfvportal.datapath.linux.policy_routes import PolicyRoutes
 from nfvportal.datapath.linux.sysctls import loosen_filters
 from nfvportal.datapath.linux.trace_records import Trace
 
@@ -45,6 +51,8 @@ class LinksPart(Part):
         self._samples, self._data = LinkSamples(state), CarriedData()
         self._arrivals = ArrivalHistory(self._data, context.sample)
         self._loop: asyncio.AbstractEventLoop
+        self._reported_rates: dict[str, Rates] = {}
+        state.mapping = self.rerouter.mapping
 
     def drop_former(self) -> None:
         """Stop probing the pairs that are no longer due, before their tunnels go."""
@@ -52,6 +60,7 @@ class LinksPart(Part):
             prober = self.threads[0]
             for number in prober.pairs.keys() - self.state.due.keys():
                 prober.remove(number)
+                self.state.feedback.pop(number, None)
                 self.state.has_news = True
 
     async def reconcile(self) -> None:
@@ -156,6 +165,9 @@ class LinksPart(Part):
                 self._data,
                 self._arrivals,
                 self.state.set_health,
+                self._samples.line_bytes,
+                self.state.conditions,
+                self._set_feedback,
             )
             pair = SitePair(item.spec, surface)
             pair.open({name: number for number, name in socket.if_nameindex()})
@@ -168,6 +180,25 @@ class LinksPart(Part):
             prober.put(pair, {**item.spec.advice, **item.spec.home, **held})
         if pair.problems:
             raise pair.problems[0]
+
+    def _set_feedback(self, pair: PairSpec, feedback: Feedback) -> None:
+        """Have queues, steering and the portal follow. Runs on the probing thread."""
+        state = self.state
+        before, state.feedback[pair.number] = state.feedback.get(pair.number, {}), feedback
+        changes = [(feedback_of(before, link), feedback_of(feedback, link)) for link in pair.links]
+        if (pair.classes or pair.reservations) and any(old != new for old, new in changes):
+            state.reshape(pair.number)
+        if any(old.avoided_by != new.avoided_by for old, new in changes):
+            self._loop.call_soon_threadsafe(state.pass_due.set)
+        for link, (_, new) in zip(pair.links, changes, strict=True) if pair.side == "a" else ():
+            # Also once after the start, because the portal may still have what an earlier run measured.
+            if new.rates != self._reported_rates.get(link.name, None if pair.measures_rates else link.rates):
+                self._reported_rates[link.name] = new.rates
+                up, down = (
+                    bps if bps < most else None for bps, most in zip(new.rates, link.rates, strict=True)
+                )
+                row = {"at_s": round(time.time(), 3), "link": link.name, "up_bps": up, "down_bps": down}
+                self.context.sample({name: [value] for name, value in row.items()})
 
     def _emit(self, event: str, data: Mapping[str, object], at_s: float) -> None:
         """Pass on an event of a pair. Runs on the probing thread."""
@@ -199,6 +230,8 @@ class SiteRoutesPart(Part):
         self.refused: Mapping[int, str] = {}
         self.is_reconciled = False
         self._links = links
+        self._carrier_rules = PolicyRoutes("carrier", STEERING_PROTOCOL, CARRIER_MARKS)
+        self._has_carrier_rules = True  # an earlier run may have left some
 
     async def reconcile(self) -> None:
         """Bring routes, sockets and packet rings in line with the pairs."""
@@ -213,6 +246,10 @@ class SiteRoutesPart(Part):
         """Return the running pairs."""
         return self.state.running
 
+    async def withdraw(self) -> None:
+        """Remove the rules that the pairs share."""
+        await asyncio.to_thread(self._carrier_rules.ensure, [], [])
+
     def _install(self) -> None:
         assert self._links.threads is not None
         state, (prober, replayer) = self.state, self._links.threads
@@ -225,6 +262,10 @@ class SiteRoutesPart(Part):
         }
         kept = state.due.keys() - {pair.number for pair in state.running}
         self.refused = self._links.rerouter.reconcile(kept, state.uplinks.links.values()).refused
+        rules = {rule for pair in state.running if pair.side == "b" for rule in carrier_rules(pair)}
+        if rules or self._has_carrier_rules:
+            self._carrier_rules.ensure([], rules)
+            self._has_carrier_rules = bool(rules)
         links = [link for pair in state.running for link in pair.links]
         loosen_filters({link.interface for link in links})
         make_room_for_neighbours(sum(link.tunnel is None for link in links))

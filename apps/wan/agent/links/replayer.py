@@ -114,8 +114,8 @@ class Replayer(threading.Thread):
             if move.from_link == link_name and move.to_link in links
             for prefix in pair.prefixes_of(move.index)
         )
-        if targets and pair.has_disjoint_paths:
-            # Subflows of any other subnet may have been on the link too. The first match counts.
+        if targets and (pair.has_disjoint_paths or pair.spreads_flows or pair.proxy):
+            # Flows of any other subnet may have been on the link too. The first match counts.
             targets += tuple(
                 (other, link)
                 for moved, link in targets

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from apps.wan.agent.links.site_routes import (
     KernelRoutes,
     add_missing,
+    carried_routes,
     nexthop_of,
     read_routes,
     remove_unwanted,
@@ -58,7 +59,8 @@ class _Routed:
         self.routes = {
             index: [
                 netlink.pack_route_replace(route)
-                for route in routes_of(pair, index, around.connected, self.mtu_bytes)
+                for of in (routes_of, carried_routes)
+                for route in of(pair, index, around.connected, self.mtu_bytes)
             ]
             for index in pair.subnets
         }
@@ -101,8 +103,9 @@ class Rerouter:
         self._slow.close()
 
     def mapping(self, number: int) -> Mapping[int, str]:
-        """Return the map of a pair that was last carried out."""
-        return self._pairs[number].mapping
+        """Return the map of a pair that was last carried out; empty if it does not run."""
+        routed = self._pairs.get(number)
+        return routed.mapping if routed else {}
 
     def adopt(self, pair: PairSpec, mapping: Mapping[int, str]) -> None:
         """Follow a new or changed pair, starting from a map; ``reconcile`` sets its routes."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 from apps.wan.agent.links.arrival_history import ArrivalHistory
 from apps.wan.agent.links.carried_data import CarriedData
+from apps.wan.agent.links.feedback import PairFeedback
 from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.links.rerouter import Rerouter
 from apps.wan.agent.shared.detours import class_detours
@@ -17,12 +18,14 @@ from apps.wan.engine.detector import Action as DetectorAction
 from apps.wan.engine.detector import DataReceived, Detector, LinkDown, LinkUp
 from apps.wan.engine.hearing import AllSilent, HearingAgain
 from apps.wan.engine.hedging import Hedge, hedged_links, plan_hedges
+from apps.wan.engine.link_condition import LinkCondition
 from apps.wan.engine.map_planner import Move, Usable, plan_pair
 from apps.wan.engine.path_mtu import PathMtu
+from apps.wan.formats.link_feedback import Feedback, with_avoided
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.probe_exchange import ProbeExchange, Start
+from nfvportal.common.probe_exchange import ProbeExchange, ProbeHeard, Start
 
 logger = logging.getLogger(__name__)
 SAMPLE_EVERY_S = 0.25
@@ -46,6 +49,8 @@ class Surface:
         data: what interfaces have carried.
         arrivals: tells what arrived around a failure.
         set_health: moves the reservations of a pair, by its number.
+        line_bytes, conditions: see ``PairFeedback``.
+        set_feedback: takes a pair's feedback, at the start and when it changes.
     """
 
     rerouter: Rerouter
@@ -55,6 +60,9 @@ class Surface:
     data: CarriedData
     arrivals: ArrivalHistory
     set_health: Callable[[int, LinkHealth], None]
+    line_bytes: Callable[[GatewayLink], tuple[int, int] | None]
+    conditions: Mapping[str, LinkCondition]
+    set_feedback: Callable[[PairSpec, Feedback], None]
 
 
 @dataclass(slots=True)
@@ -74,6 +82,7 @@ class _LinkIo:
 class QualityWindow:
     """One sampling window as the role reports it."""
 
+    pair: PairSpec
     link: GatewayLink
     state: str
     rtt_ms: float | None
@@ -109,6 +118,9 @@ class SitePair:
         self.habits = self._detector.habits
         start = Start(time.time_ns(), secrets.randbits(ORIGIN_BITS), secrets.randbits(16))
         self._exchange = ProbeExchange(spec.probe_key, self._names, self._interval_s, start, now_s)
+        self._feedback = PairFeedback(spec, surface.line_bytes, surface.conditions)
+        self._published: Feedback | None = None
+        self._has_worked: set[str] = set()
         self._is_settled = False
         self._bulk = NO_BULK
         # Links whose subflows sit out every pause, since copies carry their data; the hedges; when last looked at.
@@ -173,7 +185,8 @@ class SitePair:
 
     def update(self, spec: PairSpec) -> None:
         """Take over a spec with the same links and probes but other maps or routes."""
-        self.spec, self._hedges = spec, None
+        self.spec, self._hedges, self._published = spec, None, None
+        self._feedback.update(spec)
         self._left = {
             name: (left_s, tuple(move for move in moves if move.index in spec.subnets))
             for name, (left_s, moves) in self._left.items()
@@ -204,6 +217,7 @@ class SitePair:
             self._hedge()
         is_failure = any(isinstance(action, LinkDown) for action in actions)
         moves = self._ride() if self._is_settled or is_failure else ()
+        self._share_feedback(judged_s)
         if self.spec.reservations:
             self._update_health()
         self._act(actions, moves)
@@ -211,6 +225,21 @@ class SitePair:
             self._report_moves(moves)
         self._settle()
         self.wake_s = min(self._next_send_s, self._detector.next_deadline_s(judged_s) + 1e-4)
+
+    def _share_feedback(self, now_s: float) -> None:
+        feedback = self._feedback
+        if self.spec.side == "b":
+            feedback.receive(self._exchange.note, now_s)
+            self._exchange.note = None
+        elif note := feedback.measure(now_s):
+            # Over all links: the one that it is about may have a long queue.
+            idle = self._detector.idle
+            for name, link in self._links.items():
+                if link.socket is not None and (name not in idle or len(idle) == len(self._links)):
+                    self._send_one(link.socket, self._exchange.send_note(name, now_s, note))
+        if feedback.current != self._published:
+            self._published = feedback.current
+            self._surface.set_feedback(self.spec, feedback.current)
 
     def _report_moves(self, moves: tuple[Move, ...]) -> None:
         """Report moves for a pause, which no event names. Those of multipath subnets are too frequent to report all."""
@@ -224,7 +253,8 @@ class SitePair:
         detector = self._detector
         heard = frozenset(self._names) - detector.silent - detector.unknown
         good = (detector.usable(is_multipath=False) | detector.pausing) & heard
-        health = LinkHealth((good - self.spec.drained, good, heard, detector.up), self._mtu_bytes)
+        rates = tuple((name, each.rates) for name, each in self._feedback.current.items())
+        health = LinkHealth((good - self.spec.drained, good, heard, detector.up), self._mtu_bytes, rates)
         if health != self._health:
             self._health = health
             self._surface.set_health(self.spec.number, health)
@@ -277,6 +307,8 @@ class SitePair:
         for at_s, data in socket.drain():
             self._surface.data.add_received(socket.interface_number, len(data))
             event = self._exchange.receive(name, at_s, data)
+            if isinstance(event, ProbeHeard):
+                self._feedback.hear(event)
             if event is not None:
                 yield from self._detector.step(event, time.monotonic())
 
@@ -344,12 +376,14 @@ class SitePair:
                 "detection_ms": round((action.detected_s - heard_s) * 1000, 3),
                 "action_ms": round((acted_s - action.detected_s) * 1000, 3),
                 "flap_count": action.flap_count,
+                "has_worked": action.link in self._has_worked,
                 **self._map_facts(moves),
             },
             _epoch(action.detected_s),
         )
 
     def _link_up(self, action: LinkUp, moves: tuple[Move, ...]) -> None:
+        self._has_worked.add(action.link)
         if not self._is_settled:
             return  # the first sign of life after our start is no news; see _settle
         self._emit(
@@ -405,7 +439,8 @@ class SitePair:
         held = self._surface.rerouter.mapping(spec.number)
         mapping = {index: name for index, name in held.items() if index in spec.subnets}
         # Classes that are led to a link come from other subnets, and not all of them are TCP: nobody copies those.
-        ways = class_detours(spec, {str(index): name for index, name in mapping.items()}) if hedged else {}
+        steered = with_avoided(spec, self._feedback.current)
+        ways = class_detours(steered, {str(index): name for index, name in mapping.items()}) if hedged else {}
         self._staying = hedged - {mapping[index] for way in ways.values() for index in way.values()}
         rates_bps = {link.name: link.rate_from(spec.side) for link in spec.links}
         hedges = plan_hedges(mapping, spec.home, rates_bps, hedged, steady)
@@ -452,6 +487,7 @@ class SitePair:
             quality = self._exchange.quality(name).take(windows_s[name], interval_ms)
             state = str(states[name]["state"])
             yield QualityWindow(
+                self.spec,
                 link.link,
                 state,
                 quality.rtt_ms,

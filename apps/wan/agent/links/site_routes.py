@@ -16,13 +16,13 @@ sorts by destination: PREFIX_v over N_pv in the main table. Two more kinds of ro
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from ipaddress import ip_address, ip_network
 
-from apps.wan.agent.shared.marks import id_of
+from apps.wan.agent.shared.marks import carrier_mark, id_of
 from apps.wan.agent.shared.uplinks import Surroundings, site_prefixes
-from apps.wan.engine.addresses import is_within, of_version, version_of
+from apps.wan.engine.addresses import EVERYWHERE, is_within, of_version, version_of
 from apps.wan.engine.internet_policy import PRIVATE
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, PairSpec
@@ -38,7 +38,14 @@ from nfvportal.datapath.linux.netlink import (
     Route,
     Rule,
 )
-from nfvportal.datapath.linux.numbers import FORMER_SITE_TABLES, SITE_PROTOCOL, SITE_RULES, SITE_TABLES
+from nfvportal.datapath.linux.numbers import (
+    CARRIER_RULE,
+    FORMER_SITE_TABLES,
+    SITE_PROTOCOL,
+    SITE_RULES,
+    SITE_TABLES,
+    STEERING_PROTOCOL,
+)
 from nfvportal.datapath.linux.policy_routes import BLACK_HOLE_METRIC, LEARNED_METRIC, LEAST_MTU_6
 
 # Rules follow by falling length of their pair's shortest remote prefix, from /128 on.
@@ -109,6 +116,32 @@ def routes_of(pair: PairSpec, index: int, connected: frozenset[str], mtu_bytes: 
     ]
 
 
+def _carriers(pair: PairSpec, version: int) -> list[int]:
+    """Return the subnets whose routes spread flows and the proxy's short transfers may take."""
+    return pair.carriers(version) if pair.spreads_flows or (pair.proxy and version == 4) else []
+
+
+def carried_routes(pair: PairSpec, index: int, connected: frozenset[str], mtu_bytes: int = 0) -> list[Route]:
+    """Return a headquarters' routes for packets with a subnet's ``carrier_mark``. A branch has such tables anyway."""
+    version = version_of(pair.subnets[index])
+    if pair.side == "a" or index not in _carriers(pair, version):
+        return []
+    return [
+        replace(route, table=carrier_mark(pair, index), nexthop_id=id_of(pair.number, index))
+        for other, prefix in pair.subnets.items()
+        if version_of(prefix) == version
+        for route in routes_of(pair, other, connected, mtu_bytes)
+        if route.prefix == prefix
+    ]
+
+
+def carrier_rules(pair: PairSpec) -> list[Rule]:
+    """Return the rules for those marks. A branch's belong to the pair, and a headquarters' to all its pairs."""
+    protocol = SITE_PROTOCOL if pair.side == "a" else STEERING_PROTOCOL
+    marks = ((version, carrier_mark(pair, index)) for version in (4, 6) for index in _carriers(pair, version))
+    return [Rule(EVERYWHERE[version], mark, CARRIER_RULE, protocol, mark=mark) for version, mark in marks]
+
+
 def _guards_of(pair: PairSpec, index: int, around: Surroundings) -> Iterable[Route]:
     """Yield the black holes behind the site routes of a virtual subnet, and what its table leaves to the main one."""
     for route in routes_of(pair, index, around.connected):
@@ -138,12 +171,13 @@ def wanted_routes(
     pair: PairSpec, mapping: Mapping[int, str], around: Surroundings, mtu_bytes: int = 0
 ) -> KernelRoutes:
     """Return what the kernel should hold for the map of a pair."""
-    wanted = KernelRoutes()
+    wanted = KernelRoutes(rules=set(carrier_rules(pair) if pair.side == "a" else ()))
     for index, link in mapping.items():
         nexthop = nexthop_of(pair, index, link, around.interfaces)
         if nexthop is not None:
             wanted.nexthops.add(nexthop)
             wanted.routes.update(routes_of(pair, index, around.connected, mtu_bytes))
+            wanted.routes.update(carried_routes(pair, index, around.connected, mtu_bytes))
         wanted.routes.update(_guards_of(pair, index, around))
         if pair.side == "a":
             table = id_of(pair.number, index)

@@ -11,6 +11,7 @@ import socket
 import struct
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from ipaddress import ip_address
 from typing import Final
 
 from apps.wan.agent.proxy.relay import Address
@@ -42,7 +43,7 @@ class Handshakes:
     """The delayed handshakes of one process."""
 
     def __init__(self) -> None:
-        self._sockets: tuple[socket.socket, socket.socket] | None = None
+        self._sockets: tuple[socket.socket, ...] = ()
         self._connectors: dict[int, Connect] = {}
         self._pending: dict[tuple[Address, Address], _Pending] = {}
         # The kernel repeats its SYN-ACK for a minute after our reset. Oldest first.
@@ -55,8 +56,10 @@ class Handshakes:
             OSError: the kernel has none, or another process reads it.
         """
         log = log_socket(PROXY_LOG_GROUP)
-        raw = socket.socket(socket.AF_INET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW)
-        self._sockets = log, raw
+        kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_RAW
+        self._sockets = log, socket.socket(socket.AF_INET, *kind)
+        with contextlib.suppress(OSError):  # a kernel without IPv6
+            self._sockets += (socket.socket(socket.AF_INET6, *kind),)
         asyncio.get_running_loop().add_reader(log, self._read, log)
 
     def close(self) -> None:
@@ -65,7 +68,7 @@ class Handshakes:
             asyncio.get_running_loop().remove_reader(self._sockets[0])
             for each in self._sockets:
                 each.close()
-        self._sockets = None
+        self._sockets = ()
 
     def start(self, number: int, connect: Connect) -> int:
         """Delay a site pair's handshakes; return the packet priority that its listener must have."""
@@ -139,30 +142,40 @@ class Handshakes:
     def _send(self, packet: bytes) -> None:
         if self._sockets:
             with contextlib.suppress(OSError):  # the kernel repeats its SYN-ACK
-                self._sockets[1].sendto(_with_checksum(packet), (socket.inet_ntoa(packet[16:20]), 0))
+                self._sockets[-1 if _is_ipv6(packet) else 1].sendto(
+                    _with_checksum(packet), (_ends_of(packet)[0][0], 0)
+                )
 
 
-def _split(packet: bytes) -> tuple[bytes, bytes]:
-    """Return the IPv4 header and the TCP segment."""
-    size = 4 * (packet[0] & 0x0F)
-    return packet[:size], packet[size:]
+def _is_ipv6(packet: bytes) -> bool:
+    return packet[0] >> 4 == 6
+
+
+def _split(packet: bytes) -> tuple[bytes, bytes, bytes]:
+    """Return the IP header, its two addresses, and the TCP segment. The kernel's SYN-ACK has no extension headers."""
+    size = 40 if _is_ipv6(packet) else 4 * (packet[0] & 0x0F)
+    return packet[:size], packet[8:40] if _is_ipv6(packet) else packet[12:20], packet[size:]
 
 
 def _ends_of(reply: bytes) -> tuple[Address, Address]:
     """Return the client and the server."""
-    server_port, client_port = struct.unpack_from("!HH", _split(reply)[1])
-    return (socket.inet_ntoa(reply[16:20]), client_port), (socket.inet_ntoa(reply[12:16]), server_port)
+    _, addresses, segment = _split(reply)
+    server, client = addresses[: len(addresses) // 2], addresses[len(addresses) // 2 :]
+    server_port, client_port = struct.unpack_from("!HH", segment)
+    return (str(ip_address(client)), client_port), (str(ip_address(server)), server_port)
 
 
 def _reset_for(reply: bytes) -> bytes:
-    """Return the packet that refuses a SYN, the same for each of its SYN-ACKs. The kernel fills in the IP header."""
-    segment = _split(reply)[1]
-    header = struct.pack("!B7xBB2x8s", 0x45, 64, socket.IPPROTO_TCP, reply[12:20])
-    return header + struct.pack("!4s4x4sBB6x", segment[:4], segment[8:12], 5 << 4, _RST_ACK)
+    """Return the packet that refuses a SYN, the same for each of its SYN-ACKs. The kernel completes an IPv4 header."""
+    _, addresses, segment = _split(reply)
+    reset = struct.pack("!4s4x4sBB6x", segment[:4], segment[8:12], 5 << 4, _RST_ACK)
+    if _is_ipv6(reply):
+        return struct.pack("!B3xHBB", 0x60, len(reset), socket.IPPROTO_TCP, 64) + addresses + reset
+    return struct.pack("!B7xBB2x", 0x45, 64, socket.IPPROTO_TCP) + addresses + reset
 
 
 def _with_checksum(packet: bytes) -> bytes:
     """A logged packet has none yet, because the kernel leaves that to the network card."""
-    header, segment = _split(packet)
-    total = int.from_bytes(header[12:20] + segment[:16] + segment[18:]) + socket.IPPROTO_TCP + len(segment)
+    header, addresses, segment = _split(packet)
+    total = int.from_bytes(addresses + segment[:16] + segment[18:]) + socket.IPPROTO_TCP + len(segment)
     return header + segment[:16] + (-total % 0xFFFF).to_bytes(2) + segment[18:]

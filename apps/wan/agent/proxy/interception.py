@@ -16,7 +16,8 @@ import logging
 import re
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from ipaddress import IPv4Network, collapse_addresses
+from dataclasses import replace
+from ipaddress import collapse_addresses, ip_network
 from pathlib import Path
 from typing import Any, Final
 
@@ -31,7 +32,7 @@ from nfvportal.datapath.linux.commands import CommandTimeoutError
 from nfvportal.datapath.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
 from nfvportal.datapath.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
 from nfvportal.datapath.linux.nft_state import table_dormancy
-from nfvportal.datapath.linux.nftables import NftTable, chain, has_table, nft
+from nfvportal.datapath.linux.nftables import FAMILIES, NftTable, chain, has_table, nft
 from nfvportal.datapath.linux.numbers import (
     PROXY_BEFORE_INPUT,
     PROXY_DISCARD,
@@ -56,8 +57,11 @@ HANDSHAKES_TABLE: Final = "nfvportal_wan_proxy_handshakes"
 # Packets of proxied connections have the mark, whose table delivers everything locally.
 RULE: Final = Rule(EVERYWHERE[4], PROXY_MARK, PROXY_RULE, STEERING_PROTOCOL, mark=PROXY_MARK)
 DISCARD_ADDRESS: Final = "127.79.0.1"
+# From the discard prefix of RFC 6666. IPv6 has only one loopback address, so there the source tells what to discard.
+PREFIX_IPV6: Final = "100::4e44:"
 LOOPBACK_INDEX: Final = 1
 ROUTE: Final = Route(EVERYWHERE[4], RULE.table, 0, STEERING_PROTOCOL, kind=ROUTE_LOCAL, oif=LOOPBACK_INDEX)
+RULE_IPV6, ROUTE_IPV6 = replace(RULE, source=EVERYWHERE[6]), replace(ROUTE, prefix=EVERYWHERE[6])
 # A chain for forwarded packets that may refuse some: by its policy, or with a rule.
 FORWARD_FILTER: Final = re.compile(r"type filter hook forward [^;]*; policy (drop|accept;\n\t\t\S)")
 # Ports that the device's own firewall keeps from us, by interface.
@@ -80,6 +84,8 @@ class TcpProxy:
         self.processes = ProxyProcesses(state_dir, self._tell)
         self._table, self._handshakes = NftTable(TABLE), NftTable(HANDSHAKES_TABLE)
         self._rejected = ""
+        # IPv6 joins with the first pair that asks for it, and stays for as long as its connections may.
+        self._versions = {4, 6} if _has_ipv6_table() else {4}
         self._routes = PolicyRoutes("TCP proxy", STEERING_PROTOCOL, {RULE.table})
         # Whether the kernel may hold our state; ``None``: unknown, an earlier agent may have left some.
         self._is_installed: bool | None = None
@@ -124,20 +130,24 @@ class TcpProxy:
         self._is_installed = True
         switches_set(SENDER_SWITCHES, is_wanted=True)
         _set_endpoints([address for pair in pairs if pair.side == "a" for address in _addresses(pair)])
-        return [] if self._ensure_rules(pairs) else _shut_out()
+        return [] if self._ensure_rules(pairs) else _shut_out(self._versions)
 
     def _ensure_rules(self, pairs: Collection[PairSpec]) -> bool:
         """Deliver these pairs' new connections, and all open ones, to the process; return whether the table is new."""
-        if refused := self._routes.ensure([ROUTE], [RULE]).refused:
+        self._versions |= {6 for pair in pairs if pair.proxy and pair.proxy.hosts6}
+        count = len(self._versions)
+        if refused := self._routes.ensure([ROUTE, ROUTE_IPV6][:count], [RULE, RULE_IPV6][:count]).refused:
             raise OSError(f"the kernel rejected the proxy's route: {refused[RULE.table]}")
         try:
-            if (text := _delay_rules(pairs)) != self._rejected or not text:
+            if (
+                text := "".join(_delay_rules(pairs, each) for each in sorted(self._versions))
+            ) != self._rejected or not text:
                 self._handshakes.ensure(text)
         except OSError as error:
             self._rejected = "" if isinstance(error, CommandTimeoutError) else text
             logger.warning("clients of the TCP proxy connect before their servers respond: %s", error)
         try:
-            return self._table.ensure(_filter(pairs))
+            return self._table.ensure("".join(_filter(pairs, each) for each in sorted(self._versions)))
         except OSError as error:
             words = f"needs a kernel with nft_tproxy, nft_socket and nft_fib on this device ({error})"
             raise InvalidInputError("tcp_proxy", words[:400]) from error
@@ -150,7 +160,7 @@ class TcpProxy:
             _set_endpoints([], SUBFLOW_LIMIT_BEFORE)
             switches_set(SENDER_SWITCHES, is_wanted=False)
             self._routes.ensure([], [])
-        self._is_installed = False
+        self._is_installed, self._versions = False, {4}
 
     def _tell(self, counts: Mapping[str, int]) -> None:
         if self._names:
@@ -163,13 +173,17 @@ class TcpProxy:
             )
 
 
-def listens_at(number: int) -> str:
+def listens_at(number: int, version: int = 4) -> str:
     """Return the address at which the process takes the hosts' connections of a site pair.
 
     >>> listens_at(258)
     '127.78.1.2'
     """
-    return f"127.78.{number >> 8}.{number & 255}"
+    return f"{PREFIX_IPV6}{number:x}" if version == 6 else f"127.78.{number >> 8}.{number & 255}"
+
+
+def _has_ipv6_table() -> bool:
+    return (FAMILIES[6], TABLE) in table_dormancy()
 
 
 def _is_left_over() -> bool:
@@ -184,32 +198,35 @@ def _end_of(pair: PairSpec) -> End:
     assert proxy is not None
     key = hashlib.blake2s(pair.probe_key, person=b"tcpproxy").hexdigest()
     takes_at, port = (listens_at(pair.number), pair.probe_port), pair.probe_port
-    if pair.side == "b":
-        return End(pair.number, "b", key, takes_at, (proxy.addresses[0], port), proxy.peer_hosts)
-    return End(pair.number, "a", key, takes_at, (proxy.peer, port), proxy.peer_hosts, proxy.addresses)
+    called, sources = (proxy.addresses[0], ()) if pair.side == "b" else (proxy.peer, proxy.addresses)
+    end = End(
+        pair.number, pair.side, key, takes_at, (called, port), proxy.peer_hosts + proxy.peer_hosts6, sources
+    )
+    return end._replace(takes_ipv6_at=listens_at(pair.number, 6)) if proxy.hosts6 else end
 
 
-def _filter(pairs: Collection[PairSpec]) -> str:
+def _filter(pairs: Collection[PairSpec], version: int) -> str:
     """Return the rules for nft: who is taken, and what is carried already.
 
     Firewalls that refuse with an answer leave no second try to a host. So a port stays shut out for a day, or until the
     proxy is switched on again.
     """
     port = f"@{SHUT_OUT} {{ iif . tcp dport }}"
+    icmp = "icmp" if version == 4 else "ipv6-icmp"
     begins = "tcp flags & (syn | ack) == syn"
     sentences = (
-        f"table ip {TABLE} {{",
+        f"table {FAMILIES[version]} {TABLE} {{",
         f"set {SHUT_OUT} {{",
         "type iface_index . inet_service; size 65535; flags dynamic, timeout; timeout 1d",
         "}\nchain hosts {",
         f"{IS_RESERVED} return",
-        *_takings(pairs),
+        *_takings(pairs, version),
         "}\nchain take {",
         str(PROXY_INTERCEPTION),
         # First: a host may use a port again of which the kernel still remembers the last connection.
         f"{begins} tcp option mptcp missing iif . tcp dport != @{SHUT_OUT} jump hosts",
         # What routers say of a connection is for who holds it.
-        f"meta l4proto {{ tcp, icmp }} socket transparent 1 meta mark set {PROXY_MARK} accept",
+        f"meta l4proto {{ tcp, {icmp} }} socket transparent 1 meta mark set {PROXY_MARK} accept",
         # After the block rules: what they drop says nothing about the port.
         "}\nchain enter {",
         str(PROXY_BEFORE_INPUT),
@@ -222,7 +239,7 @@ def _filter(pairs: Collection[PairSpec]) -> str:
     return "\n".join(sentences)
 
 
-def _delay_rules(pairs: Collection[PairSpec]) -> str:
+def _delay_rules(pairs: Collection[PairSpec], version: int) -> str:
     """Return the table for ``handshakes.py``. It comes before connection tracking, which must see only what is sent.
 
     The SYN-ACK is dropped behind the loopback interface: the kernel forgets a request whose SYN-ACK it cannot resend.
@@ -231,25 +248,28 @@ def _delay_rules(pairs: Collection[PairSpec]) -> str:
         f'meta priority {PROXY_HANDLE:x}:{pair.number:x} log prefix "{pair.number}" group {PROXY_LOG_GROUP} goto divert'
         for pair in pairs
     )
+    ip = FAMILIES[version]
+    source, target = (DISCARD_ADDRESS, DISCARD_ADDRESS) if version == 4 else (f"{PREFIX_IPV6}0", "::1")
     chains = (
-        chain("divert", "", f"notrack ip saddr set {DISCARD_ADDRESS} ip daddr set {DISCARD_ADDRESS}"),
+        chain("divert", "", f"notrack {ip} saddr set {source} {ip} daddr set {target}"),
         chain("delay", "", *copies),
         chain("output", PROXY_HANDSHAKES, "tcp flags & (syn | ack) == syn | ack goto delay"),
-        chain("discard", PROXY_DISCARD, f"ip daddr {DISCARD_ADDRESS} drop"),
+        chain("discard", PROXY_DISCARD, f"{ip} saddr {source} drop"),
     )
-    return "\n".join((f"table ip {HANDSHAKES_TABLE} {{", *chains, "}\n")) if pairs else ""
+    return "\n".join((f"table {ip} {HANDSHAKES_TABLE} {{", *chains, "}\n")) if pairs else ""
 
 
-def _shut_out() -> list[tuple[str, int]]:
+def _shut_out(versions: Collection[int]) -> list[tuple[str, int]]:
     """Return (interface, port) of what this device's firewall keeps from us.
 
     Raises:
         OSError: our rules are gone.
     """
-    told = json.loads(nft("-json", "list", "set", "ip", TABLE, SHUT_OUT))["nftables"]
+    listings = (nft("-json", "list", "set", FAMILIES[version], TABLE, SHUT_OUT) for version in versions)
+    told = [entry for listing in listings for entry in json.loads(listing)["nftables"]]
     elements = [item for entry in told for item in entry.get("set", {}).get("elem", [])]
     return sorted(
-        (str(name), int(port)) for name, port in (item["elem"]["val"]["concat"] for item in elements)
+        {(str(name), int(port)) for name, port in (item["elem"]["val"]["concat"] for item in elements)}
     )
 
 
@@ -279,31 +299,32 @@ def _firewall_words(shut_out: Sequence[tuple[str, int]]) -> str:
     )
 
 
-def _takings(pairs: Collection[PairSpec]) -> Iterator[str]:
+def _takings(pairs: Collection[PairSpec], version: int) -> Iterator[str]:
+    ip = FAMILIES[version]
     for pair in pairs:
-        if pair.proxy is None:
+        if (proxy := pair.proxy) is None or not (hosts := _set_of([*proxy.hosts, *proxy.hosts6], version)):
             continue
         links = ", ".join(f'"{link.interface}"' for link in pair.links)
         # The headquarters' port forwards translate only what its kernel routes.
-        public = of_version(
-            4, (link.tunnel.endpoint for link in pair.links if link.tunnel and link.tunnel.endpoint)
-        )
-        hosts, bypass = _set_of(pair.proxy.hosts), _set_of([*pair.proxy.bypass_prefixes, *public])
-        ports = ", ".join(map(str, pair.proxy.bypass_ports))
+        public = (link.tunnel.endpoint for link in pair.links if link.tunnel and link.tunnel.endpoint)
+        bypass = _set_of([*proxy.bypass_prefixes, *proxy.bypass_prefixes6, *public], version)
+        ports = ", ".join(map(str, proxy.bypass_ports))
+        place = listens_at(pair.number) if version == 4 else f"[{listens_at(pair.number, 6)}]"
         yield " ".join(
             (
-                f"meta l4proto tcp ip saddr {{ {hosts} }}",
-                f"ip daddr != {{ {bypass} }}" if bypass else "",
+                f"meta l4proto tcp {ip} saddr {{ {hosts} }}",
+                f"{ip} daddr != {{ {bypass} }}" if bypass else "",
                 f"tcp dport != {{ {ports} }}" if ports else "",
                 f"fib daddr . mark oifname {{ {links} }}",
-                f"tproxy to {listens_at(pair.number)}:{pair.probe_port} meta mark set {PROXY_MARK} accept",
+                f"tproxy to {place}:{pair.probe_port} meta mark set {PROXY_MARK} accept",
             )
         )
 
 
-def _set_of(prefixes: Iterable[str]) -> str:
-    """Return prefixes as nft takes them: none within another."""
-    return ", ".join(map(str, collapse_addresses(map(IPv4Network, prefixes))))
+def _set_of(prefixes: Iterable[str], version: int) -> str:
+    """Return the prefixes of one IP version as nft takes them: none within another."""
+    networks = collapse_addresses(map(ip_network, of_version(version, prefixes)))  # type: ignore[type-var]
+    return ", ".join(map(str, networks))
 
 
 def _addresses(pair: PairSpec) -> tuple[str, ...]:

@@ -7,8 +7,11 @@ from typing import Final
 
 from apps.wan.agent.proxy.former_peers import FormerPeers
 from apps.wan.agent.proxy.interception import TcpProxy, listens_at
+from apps.wan.agent.proxy.pinning import Start
+from apps.wan.agent.shared.offers import link_marks, offers_of
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.engine.addresses import EVERYWHERE
+from apps.wan.engine.link_shares import transfer_start
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.pair_spec import PairSpec
@@ -43,6 +46,7 @@ class ProxyPart(Part):
         try:
             if not self.state.is_active:
                 await self._proxy.processes.abort()
+            self._proxy.processes.advise({pair.number: self._start_of(pair) for pair in self.users()})
             await self._proxy.reconcile(self.users(), lost)
             self._follow_routes()
             former = self._proxy.processes.former_ends
@@ -50,6 +54,16 @@ class ProxyPart(Part):
         finally:
             self.state.is_proxying = self._proxy.is_intercepting
             self._judge()
+
+    def _start_of(self, pair: PairSpec) -> Start:
+        """Return how a pair's transfers begin. Rounded, so that it seldom changes."""
+        marks = link_marks(self.state, pair, 4)
+        avoided = {name for each in pair.classes if not each.match for name in each.avoids}
+        if not (offers := offers_of(self.state, pair, list(marks), is_loaded=False)):
+            return Start()
+        name, after_s = transfer_start([each for each in offers if each.name not in avoided] or offers)
+        rtt_ms = next(each.rtt_ms for each in offers if each.name == name)
+        return Start(marks[name], round(after_s, 1), round(rtt_ms, -1))
 
     def _follow_routes(self) -> None:
         """A proxied connection needs no route to its other host, so it would outlive the withdrawal of one."""
@@ -113,7 +127,7 @@ class ProxyPart(Part):
         """Return the site pair whose proxy takes a packet, here or at the other site."""
         event = trace.last("tproxy")
         for pair in self.users():
-            if event and event.value == listens_at(pair.number):
+            if event and event.value == listens_at(pair.number, trace.packet.version):
                 links = [link.name for link in pair.links]
                 return {"proxy": {"pair": pair.name, "links": links, "has_classes": bool(pair.classes)}}
             if self._proxy.is_intercepting and not trace.is_to_device and _is_from_peer(pair, trace.packet):
@@ -136,8 +150,8 @@ def _is_from_peer(pair: PairSpec, packet: Packet) -> bool:
     """Whether the other gateway's proxy may have taken the connection."""
     return bool(
         pair.proxy
-        and (packet.version, packet.protocol) == (4, "tcp")
+        and packet.protocol == "tcp"
         and packet.destination_port not in pair.proxy.bypass_ports
         and packet.interface in {link.interface for link in pair.links}
-        and containing(packet.source, pair.proxy.peer_hosts)
+        and containing(packet.source, (*pair.proxy.peer_hosts, *pair.proxy.peer_hosts6))
     )

@@ -12,7 +12,8 @@ and ports of host and server, then come their bytes. An end is passed on as an e
 when this process is killed: nobody may take half a file for a whole one.
 
 Each side of that handshake also says whether it can confirm a connection. If it can, its peer sends ``_CONFIRM`` before
-the addresses, and gets one byte back: whether the server has accepted.
+the addresses, and gets one byte back: whether the server has accepted. If it can also carry IPv6, ``_CONFIRM_IPV6``
+announces such addresses.
 
 Standard input is a listening socket for the agent, which sends an ``Order`` per line, and gets a ``Report`` whenever
 one differs from the last. Without an agent or without ends, the process drains: it exits after its last connection.
@@ -29,43 +30,50 @@ import secrets
 import socket
 import struct
 import sys
-from collections.abc import Awaitable, Callable, Sequence
-from ipaddress import IPv4Address, IPv4Network
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from ipaddress import ip_address
 from typing import Any, Final, Literal, NamedTuple, TypedDict
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 from apps.wan.agent.proxy.handshakes import Handshakes
+from apps.wan.agent.proxy.pinning import Start, set_mark
 from apps.wan.agent.proxy.relay import (
     IPPROTO_MPTCP,
+    READY_COUNT,
     SERVER_WITHIN_S,
     SPARE_S,
     Address,
     Carried,
+    Demand,
     Spare,
     connect_as,
     open_socket,
     read_exactly,
 )
+from apps.wan.engine.site_prefixes import containing
 from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.linux.realtime import use_precedence
 
 NONCE_BYTES: Final = 16
-READY_COUNT: Final = 4
 LOOK_EVERY_S: Final = 1.0
 TELL_EVERY_S: Final = 1.0
 ANSWER_WITHIN_S: Final = 3.0
 # For a way that the branch opens next; a host is better off with one link than with waiting.
 NEXT_WAY_WITHIN_S: Final = 0.2
+# A new way takes three round trips. If they are longer than this, a host that finds none ready is connected directly.
+NEAR_RTT_MS: Final = 10.0
 CALL_WITHIN_S: Final = 2 * SPARE_S
 MAX_LINE_BYTES: Final = 1 << 24
 # It speaks with the addresses and ports of hosts.
 CONFINEMENT: Final = Confinement("wan.proxy", 2048, ("net_raw", "net_bind_service"), ("inet",))
 _PROOF: Final = struct.Struct("!IB16s")
 _CALL: Final = struct.Struct("!4sH4sH")
-_CONFIRM: Final = bytes(_CALL.size)
-# Older agents send 1 in its place, and treat both alike.
-_CAN_CONFIRM: Final = 2
-# The connections whose other end has said so.
-_confirming: Final[WeakSet[socket.socket]] = WeakSet()
+_CALL_IPV6: Final = struct.Struct("!16sH16sH")
+_CONFIRM, _CONFIRM_IPV6 = bytes(_CALL.size), (6).to_bytes(_CALL.size)
+# What a gateway says that it can do; each includes those below. The first agents send 1.
+_CAN_CONFIRM, _CAN_IPV6 = 2, 3
+# What the other end of each connection has said.
+_abilities: Final[WeakKeyDictionary[socket.socket, int]] = WeakKeyDictionary()
 
 
 class End(NamedTuple):
@@ -78,6 +86,7 @@ class End(NamedTuple):
         peer_hosts: prefixes of the hosts for which the other gateway may speak.
         sources: side ``a``: own addresses, of which the first one calls.
         is_lost: whether the other gateway is gone. A change discards the idle connections to it.
+        takes_ipv6_at: the address for IPv6 connections, with the port of ``takes_at``; empty if it takes none.
     """
 
     number: int
@@ -88,6 +97,12 @@ class End(NamedTuple):
     peer_hosts: tuple[str, ...]
     sources: tuple[str, ...] = ()
     is_lost: bool = False
+    takes_ipv6_at: str = ""
+
+    @property
+    def places(self) -> list[Address]:
+        """Where it takes connections."""
+        return [(address, self.takes_at[1]) for address in (self.takes_at[0], self.takes_ipv6_at) if address]
 
 
 class Order(TypedDict, total=False):
@@ -95,12 +110,14 @@ class Order(TypedDict, total=False):
 
     Attributes:
         ends: each an ``End``.
+        starts: a ``Start`` for each site pair, by its number as text.
         lost: the site pairs whose connections are reset.
         withdrawn: reset the connections with hosts in these prefixes, except for those in ``routed``.
         aborts: reset all connections, and exit.
     """
 
     ends: Sequence[Sequence[Any]]
+    starts: Mapping[str, Sequence[Any]]
     lost: Sequence[int]
     withdrawn: Sequence[str]
     routed: Sequence[str]
@@ -149,41 +166,44 @@ class Taker:
         self._carried = carried
         self._handshakes = handshakes
         self._find_way = find_way
-        self._listener: asyncio.Task[None] | None = None
+        self._listeners: list[asyncio.Task[None]] = []
 
     async def follow(self, has_peer: bool) -> None:
         """Take connections while the other gateway answers."""
-        if self._listener is not None and not has_peer:
+        if self._listeners and not has_peer:
             await self._handshakes.finish(self._end.number)
         self.switch(has_peer)
 
     def switch(self, is_on: bool) -> None:
         """Take new connections from now on, or none; those under way go on."""
-        if is_on and self._listener is None:
+        if is_on and not self._listeners:
             priority = self._handshakes.start(self._end.number, self._connect)
-            listening = self._carried.listen(self._end.takes_at, socket.IPPROTO_TCP, self._take, priority)
-            self._listener = asyncio.create_task(listening)
+            self._listeners = [
+                asyncio.create_task(self._carried.listen(place, socket.IPPROTO_TCP, self._take, priority))
+                for place in self._end.places
+            ]
             self._carried.taking.add(self._end.number)
-        elif not is_on and self._listener is not None:
-            self._listener.cancel()
-            self._listener = None
+        elif not is_on and self._listeners:
+            while self._listeners:
+                self._listeners.pop().cancel()
             self._handshakes.stop(self._end.number)
             self._carried.taking.discard(self._end.number)
 
     async def _take(self, host: socket.socket) -> None:
         with host, contextlib.suppress(OSError):
-            ends = host.getpeername(), host.getsockname()
+            ends = host.getpeername()[:2], host.getsockname()[:2]
             with self._handshakes.take(*ends) or await self._connect(*ends) as way:
                 await self._carried.relay(self._end.number, host, way)
 
     async def _connect(self, source: Address, target: Address) -> socket.socket:
-        """Return a connection that leads to a server; a direct one if the other gateway does not respond.
+        """Return a connection that leads to a server; a direct one if the other gateway cannot take it now.
 
         Raises:
             OSError: the server refuses, or does not respond.
         """
         try:
             way = await self._find_way()
+            set_mark(way, self._carried.start_of(self._end.number).mark)
             is_accepted = await _call_over(way, source, target)
         except OSError:
             return await connect_as(source, target)
@@ -201,24 +221,27 @@ class Branch:
         self._carried = carried
         self._taker = Taker(end, carried, handshakes, self._find_way)
         self._ready = Spare()
+        self._demand, self._lent_demand = Demand(), Demand()
+        self._lending: set[asyncio.Task[None]] = set()
         self._is_short = asyncio.Event()
         self._peer = f"the headquarters at {end.called_at[0]}, TCP port {end.called_at[1]}"
         self.fault: Fault | None = Fault(f"has no answer from {self._peer}", "peer")
 
     async def run(self) -> None:
         """Keep ways ready, and take connections while there are some."""
-        lending = [asyncio.create_task(self._lend()) for _ in range(READY_COUNT)]
         try:
             while True:
+                while len(self._lending) < self._lent_demand.wanted:
+                    self._lending.add(asyncio.create_task(self._lend()))
                 await self._refill()
-                await self._taker.follow(bool(self._ready))
+                await self._taker.follow(self.fault is None)
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(LOOK_EVERY_S):
                         await self._is_short.wait()
                 self._is_short.clear()
         finally:
             self._taker.switch(False)
-            for task in lending:
+            for task in self._lending:
                 task.cancel()
             self._ready.close()
 
@@ -230,14 +253,15 @@ class Branch:
             except OSError as error:
                 self._note(Fault(f"cannot connect from {self._end.sources[0]}: {_cause(error)}"))
                 return
-        ways = [self._open(is_lent=False) for _ in range(READY_COUNT - len(self._ready))]
+        wanted = READY_COUNT if self.fault else self._demand.wanted
+        ways = [self._open(is_lent=False) for _ in range(wanted - len(self._ready))]
         answers = await asyncio.gather(*ways, return_exceptions=True)
         for way in answers:
             if isinstance(way, socket.socket):
                 self._ready.add(way)
-        self._note(
-            None if self._ready else Fault(f"cannot connect to {self._peer}: {_cause(answers[0])}", "peer")
-        )
+        if self._ready or answers:  # else hosts have just taken all
+            cause = "" if self._ready else _cause(answers[0])
+            self._note(Fault(f"cannot connect to {self._peer}: {cause}", "peer") if cause else None)
 
     def _note(self, fault: Fault | None) -> None:
         if fault != self.fault:
@@ -248,18 +272,24 @@ class Branch:
         way = open_socket(IPPROTO_MPTCP)
         try:
             way.bind((self._end.sources[0], 0))
+            set_mark(way, self._carried.start_of(self._end.number).mark)
         except OSError:
             way.close()
             raise
         return way
 
     async def _find_way(self) -> socket.socket:
+        self._demand.count()
         self._is_short.set()
-        return self._ready.take() if self._ready else await self._open(is_lent=False)
+        if self._ready:
+            return self._ready.take()
+        if self._carried.start_of(self._end.number).rtt_ms > NEAR_RTT_MS:
+            raise BlockingIOError("no connection is ready")
+        return await self._open(is_lent=False)
 
     async def _lend(self) -> None:
         """Keep a way ready for the headquarters' hosts; once one needs it, carry that and open the next."""
-        while True:
+        while len(self._lending) <= self._lent_demand.wanted:
             try:
                 way = await self._open(is_lent=True)
             except OSError:
@@ -273,7 +303,10 @@ class Branch:
             except BaseException:
                 way.close()
                 raise
+            self._lent_demand.count()
+            self._is_short.set()
             self._carried.start(_deliver(self._carried, self._end, way, call))
+        self._lending.discard(asyncio.current_task())
 
     async def _open(self, *, is_lent: bool) -> socket.socket:
         """Return a new way that the headquarters has accepted."""
@@ -284,9 +317,8 @@ class Branch:
                 await loop.sock_connect(way, self._end.called_at)
                 nonce = await read_exactly(way, NONCE_BYTES)
                 digest = _digest(self._end.key, is_lent, nonce)
-                await loop.sock_sendall(way, _PROOF.pack(self._end.number, _CAN_CONFIRM * is_lent, digest))
-                if (await read_exactly(way, 1))[0] >= _CAN_CONFIRM:
-                    _confirming.add(way)
+                await loop.sock_sendall(way, _PROOF.pack(self._end.number, _CAN_IPV6 * is_lent, digest))
+                _abilities[way] = (await read_exactly(way, 1))[0]
         except BaseException:
             way.close()
             raise
@@ -297,7 +329,7 @@ class Headquarters:
     """Side ``b`` of a site pair: uses the ways that the branch has opened for it."""
 
     def __init__(self, end: End, carried: Carried, handshakes: Handshakes) -> None:
-        self.end = end
+        self.end, self._carried = end, carried
         self._taker = Taker(end, carried, handshakes, self.find_way)
         self._lent = Spare()
         self._has_way = asyncio.Event()
@@ -327,7 +359,8 @@ class Headquarters:
         Raises:
             TimeoutError: more hosts need one than it lends.
         """
-        async with asyncio.timeout(NEXT_WAY_WITHIN_S):
+        is_near = self._carried.start_of(self.end.number).rtt_ms <= NEAR_RTT_MS
+        async with asyncio.timeout(NEXT_WAY_WITHIN_S * is_near):
             while not self._lent:
                 self._has_way.clear()
                 await self._has_way.wait()
@@ -372,7 +405,8 @@ class Proxy:
 
     def _fault_of(self, end: End) -> Fault | None:
         errors = self.carried.listen_errors
-        if words := errors.get(end.takes_at) or (end.side == "b" and errors.get(end.called_at)):
+        places = [*end.places, end.called_at] if end.side == "b" else end.places
+        if words := next(filter(None, map(errors.get, places)), ""):
             return Fault(words)
         return self._branches[end.number].fault if end.side == "a" else None
 
@@ -388,9 +422,8 @@ class Proxy:
                 asked = self._headquarters.get(number)
                 if asked is None or not hmac.compare_digest(proof, _digest(asked.end.key, bool(lent), nonce)):
                     return
-                await loop.sock_sendall(way, bytes([_CAN_CONFIRM]))
-            if lent >= _CAN_CONFIRM:
-                _confirming.add(way)
+                await loop.sock_sendall(way, bytes([_CAN_IPV6]))
+            _abilities[way] = lent
             if lent:
                 closing.pop_all()
                 asked.lend(way)
@@ -412,27 +445,35 @@ def _digest(key: str, is_lent: bool, nonce: bytes) -> bytes:
 
 async def _call_over(way: socket.socket, source: Address, target: Address) -> bool:
     """Ask the other gateway for a connection; return false if it reports that there is none."""
-    call = _CALL.pack(socket.inet_aton(source[0]), source[1], socket.inet_aton(target[0]), target[1])
+    ends = ip_address(source[0]).packed, source[1], ip_address(target[0]).packed, target[1]
+    ability, is_ipv6 = _abilities.get(way, 0), ":" in source[0]
+    confirms = ability >= _CAN_CONFIRM
+    call = _CONFIRM_IPV6 + _CALL_IPV6.pack(*ends) if is_ipv6 else _CONFIRM * confirms + _CALL.pack(*ends)
     try:
-        await asyncio.get_running_loop().sock_sendall(way, _CONFIRM + call if way in _confirming else call)
+        if is_ipv6 and ability < _CAN_IPV6:
+            raise OSError("the other gateway's agent carries no IPv6")
+        await asyncio.get_running_loop().sock_sendall(way, call)
         async with asyncio.timeout(SERVER_WITHIN_S + ANSWER_WITHIN_S):
-            return way not in _confirming or await read_exactly(way, 1) == b"\1"
+            return not confirms or await read_exactly(way, 1) == b"\1"
     except BaseException:
         way.close()
         raise
 
 
-async def _hear_call(way: socket.socket) -> bytes:
+async def _hear_call(way: socket.socket, size: int = _CALL.size) -> bytes:
     """Return whose connection a way shall carry, once the other gateway needs it."""
     async with asyncio.timeout(CALL_WITHIN_S):
-        return await read_exactly(way, _CALL.size)
+        return await read_exactly(way, size)
 
 
 async def _deliver(carried: Carried, end: End, way: socket.socket, call: bytes) -> None:
     """Carry a connection that the other gateway has taken to its server, unless it speaks for hosts not its own."""
     with way, contextlib.suppress(OSError):
-        confirms = call == _CONFIRM
-        server = await _server_of(end, await _hear_call(way) if confirms else call)
+        set_mark(way, carried.start_of(end.number).mark)
+        confirms, layout = call in (_CONFIRM, _CONFIRM_IPV6), _CALL_IPV6 if call == _CONFIRM_IPV6 else _CALL
+        server = await _server_of(
+            end, *layout.unpack(await _hear_call(way, layout.size) if confirms else call)
+        )
         with server or contextlib.nullcontext():
             if confirms:
                 await asyncio.get_running_loop().sock_sendall(way, bytes([server is not None]))
@@ -442,13 +483,11 @@ async def _deliver(carried: Carried, end: End, way: socket.socket, call: bytes) 
                 await _hear_call(way)
 
 
-async def _server_of(end: End, call: bytes) -> socket.socket | None:
-    host, host_port, server, server_port = _CALL.unpack(call)
-    if any(IPv4Address(host) in IPv4Network(prefix) for prefix in end.peer_hosts):
+async def _server_of(end: End, host: bytes, host_port: int, server: bytes, port: int) -> socket.socket | None:
+    source, target = (str(ip_address(host)), host_port), (str(ip_address(server)), port)
+    if containing(source[0], end.peer_hosts):
         with contextlib.suppress(OSError):
-            return await connect_as(
-                (socket.inet_ntoa(host), host_port), (socket.inet_ntoa(server), server_port)
-            )
+            return await connect_as(source, target)
     return None
 
 
@@ -489,6 +528,10 @@ class Control:
     def _obey(self, order: Order) -> None:
         ends = set(map(_end, order.get("ends", ())))
         self._proxy.reconcile(ends)
+        if "starts" in order:
+            self._proxy.carried.starts = {
+                int(number): Start(*each) for number, each in order["starts"].items()
+            }
         for number in order.get("lost", ()):
             self._proxy.carried.reset(number)
         if "withdrawn" in order:
@@ -509,6 +552,7 @@ async def main() -> None:
         sys.stderr.write(
             f"clients of the TCP proxy connect before their servers respond: no packet log ({error})\n"
         )
+    use_precedence()
     CONFINEMENT.apply()
     await Control(proxy).run(socket.socket(fileno=os.dup(sys.stdin.fileno())))
 

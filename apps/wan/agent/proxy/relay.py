@@ -6,14 +6,15 @@ import socket
 import struct
 import sys
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
+from apps.wan.agent.proxy.pinning import Pin, Start
 from apps.wan.engine.site_prefixes import containing
 
 IPPROTO_MPTCP: Final = 262
-IP_TRANSPARENT: Final = 19
+IP_TRANSPARENT, IPV6_TRANSPARENT = 19, 75
 TCP_NOTSENT_LOWAT: Final = 25
 TAKE_AGAIN_S: Final = 1.0
 BIND_AGAIN_S: Final = 5.0
@@ -21,6 +22,9 @@ BACKLOG: Final = 512
 # Five packets of a kernel that tries: a scan of empty networks must not pile up sockets for two minutes.
 SERVER_WITHIN_S: Final = 20.0
 SPARE_S: Final = 60.0
+# So many connections are kept ready: at least, and at most after a burst within the last minutes.
+READY_COUNT, MAX_READY_COUNT = 4, 64
+BURST_S, BURST_MEMORY_S = 1.0, 600.0
 CHUNK_BYTES: Final = 1 << 18
 # Bound early to a fast subflow, bytes would wait there after a failover; see agent/host.py.
 UNSENT_BYTES: Final = 131_072
@@ -53,6 +57,7 @@ class Carried:
     Attributes:
         taking: the pairs that take more.
         listen_errors: why nobody listens at a place.
+        starts: how each pair's transfers begin.
         has_news: set when a fault comes or goes.
     """
 
@@ -60,6 +65,7 @@ class Carried:
         self.counts: Counter[int] = Counter()
         self.taking: set[int] = set()
         self.listen_errors: dict[Address, str] = {}
+        self.starts: dict[int, Start] = {}
         self.has_news = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._pumps: dict[_Pump, int] = {}
@@ -120,10 +126,17 @@ class Carried:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
+    def start_of(self, number: int) -> Start:
+        """Return how a site pair's transfers begin."""
+        return self.starts.get(number) or Start()
+
     async def relay(self, number: int, one: socket.socket, other: socket.socket) -> None:
         """Carry both ways until both have ended; an error resets both halves."""
         self.counts[number] += 1
-        pumps = _Pump(one, other, self._buffer), _Pump(other, one, self._buffer)
+        pin = next(
+            (Pin(each, lambda: self.start_of(number)) for each in (one, other) if _is_multipath(each)), None
+        )
+        pumps = _Pump(one, other, self._buffer, pin), _Pump(other, one, self._buffer, pin)
         self._pumps |= dict.fromkeys(pumps, number)
         try:
             await asyncio.gather(*(pump.start() for pump in pumps))
@@ -150,18 +163,29 @@ class Carried:
 
 def _listening(place: Address, protocol: int) -> socket.socket:
     with contextlib.ExitStack() as closing:
-        listener = closing.enter_context(open_socket(protocol))
+        listener = closing.enter_context(open_socket(protocol, place[0]))
         if protocol == socket.IPPROTO_TCP:  # what the kernel hands to us was meant for a server
-            listener.setsockopt(socket.SOL_IP, IP_TRANSPARENT, 1)
+            _make_transparent(listener)
         listener.bind(place)
         listener.listen(BACKLOG)
         closing.pop_all()
     return listener
 
 
-def open_socket(protocol: int) -> socket.socket:
-    """Return a socket that ends by a reset, and notices when the other end is gone."""
-    kind = socket.AF_INET, socket.SOCK_STREAM
+def _make_transparent(opened: socket.socket) -> None:
+    is_ipv6 = opened.family == socket.AF_INET6
+    opened.setsockopt(
+        *((socket.IPPROTO_IPV6, IPV6_TRANSPARENT) if is_ipv6 else (socket.SOL_IP, IP_TRANSPARENT)), 1
+    )
+
+
+def _is_multipath(opened: socket.socket) -> bool:
+    return opened.getsockopt(socket.SOL_SOCKET, socket.SO_PROTOCOL) == IPPROTO_MPTCP
+
+
+def open_socket(protocol: int, address: str = "") -> socket.socket:
+    """Return a socket for an address's IP version that ends by a reset, and notices when the other end is gone."""
+    kind = socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_STREAM
     # asyncio looks addresses up for a socket's protocol, and nobody knows them for 262.
     made = socket.socket(*kind, socket.IPPROTO_TCP, fileno=socket.socket(*kind, protocol).detach())
     made.setblocking(False)
@@ -176,9 +200,9 @@ def open_socket(protocol: int) -> socket.socket:
 
 async def connect_as(source: Address, target: Address) -> socket.socket:
     """Return a connection from a host's own address and port: servers, logs and filters see whom they always saw."""
-    made = open_socket(socket.IPPROTO_TCP)
+    made = open_socket(socket.IPPROTO_TCP, source[0])
     try:
-        made.setsockopt(socket.SOL_IP, IP_TRANSPARENT, 1)
+        _make_transparent(made)
         made.bind(source)
         async with asyncio.timeout(SERVER_WITHIN_S):
             await asyncio.get_running_loop().sock_connect(made, target)
@@ -199,8 +223,10 @@ class _Pump:
         buffer: shared by all pumps of the event loop, so it holds nothing between turns.
     """
 
-    def __init__(self, source: socket.socket, sink: socket.socket, buffer: memoryview) -> None:
-        self._source, self._sink, self._buffer = source, sink, buffer
+    def __init__(
+        self, source: socket.socket, sink: socket.socket, buffer: memoryview, pin: Pin | None
+    ) -> None:
+        self._source, self._sink, self._buffer, self._pin = source, sink, buffer, pin
         self._loop = asyncio.get_running_loop()
         self._ended: asyncio.Future[None] = self._loop.create_future()
         self._unsent: memoryview | None = None
@@ -235,6 +261,8 @@ class _Pump:
             return
         try:
             was_blocked = self._unsent is not None
+            if was_blocked and self._pin:
+                self._pin.count(0)
             if self._unsent is not None:
                 self._unsent = self._unsent[self._send(self._unsent) :] or None
             if self._unsent is None and not self._copy():
@@ -261,6 +289,8 @@ class _Pump:
         if self._carried_bytes < TRANSFER_BYTES <= self._carried_bytes + size_bytes:
             _widen(self._source)
         self._carried_bytes += size_bytes
+        if self._pin:
+            self._pin.count(size_bytes)
         chunk = self._buffer[:size_bytes]
         if rest := chunk[self._send(chunk) :]:
             self._unsent = memoryview(bytes(rest))
@@ -279,7 +309,7 @@ def _widen(source: socket.socket) -> None:
     The kernel makes room for what a reader says it waits for, and leaves it there. Unlike ``SO_RCVBUF`` this needs no
     privilege, and the buffer can still grow. Linux 6.1 makes no room, and widens the window as the transfer speeds up.
     """
-    if source.getsockopt(socket.SOL_SOCKET, socket.SO_PROTOCOL) == IPPROTO_MPTCP:
+    if _is_multipath(source):
         with contextlib.suppress(OSError):
             for size_bytes in (WINDOW_BYTES, 1):
                 source.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, size_bytes)
@@ -294,6 +324,27 @@ async def read_exactly(source: socket.socket, size: int) -> bytes:
             raise ConnectionResetError("the other gateway closed the connection")
         data += more
     return data
+
+
+class Demand:
+    """How many connections to keep ready: as many as the largest recent burst needed."""
+
+    def __init__(self) -> None:
+        self._recent_s: deque[float] = deque(maxlen=MAX_READY_COUNT)
+        self._peak = 0, 0.0  # its size, and until when it counts
+
+    def count(self) -> None:
+        """Take note that one is needed now."""
+        self._recent_s.append(now_s := time.monotonic())
+        while self._recent_s[0] < now_s - BURST_S:
+            self._recent_s.popleft()
+        if len(self._recent_s) >= self.wanted:
+            self._peak = len(self._recent_s), now_s + BURST_MEMORY_S
+
+    @property
+    def wanted(self) -> int:
+        """The number to keep ready."""
+        return max(READY_COUNT, self._peak[0] if time.monotonic() < self._peak[1] else 0)
 
 
 class Spare:

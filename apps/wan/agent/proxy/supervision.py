@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from apps.wan.agent.proxy.pinning import Start
 from apps.wan.agent.proxy.process import MAX_LINE_BYTES, End, Fault, Order, Report
 from nfvportal.agent.role import end_task
 from nfvportal.datapath.linux.detached import DetachedProcess, socket_address
@@ -37,9 +38,11 @@ class ProxyProcesses:
         self.ends: Sequence[End] = []
         self._folder, self._report_counts = folder, report
         self._lost: list[int] = []
+        self._starts: dict[str, Start] = {}
         self._last_ends: dict[int, End] = {}  # also of the site pairs whose proxy is off by now
         # Of the current process: the lines that it was sent, and its last report.
         self._line_count, self._report = 0, Report(0, {}, {})
+        self._awaited_count = 0  # up to the last line that may change the report
         self._stopped = STARTING
         self._current: asyncio.StreamWriter | None = None
         self._keeper: asyncio.Task[None] | None = None
@@ -60,7 +63,7 @@ class ProxyProcesses:
     @property
     def faults(self) -> dict[int, Fault]:
         """Why the current process does not work for some site pairs, by their number."""
-        if self._current is None or self._report.line_count != self._line_count:
+        if self._current is None or self._report.line_count < self._awaited_count:
             return {end.number: self._stopped for end in self.ends}
         return {int(number): Fault(*fault) for number, fault in self._report.faults.items()}
 
@@ -76,6 +79,13 @@ class ProxyProcesses:
                 _send(writer, {"lost": self._lost})
         if ends and (self._keeper is None or self._keeper.done()):
             self._keeper = asyncio.create_task(self._keep(), name="wan-proxy")
+
+    def advise(self, starts: Mapping[int, Start]) -> None:
+        """Tell the current process how transfers begin. Its last report stays valid."""
+        before, self._starts = self._starts, {str(number): start for number, start in starts.items()}
+        if self._current is not None and before != self._starts:
+            _send(self._current, {"ends": self.ends, "starts": self._starts})
+            self._line_count += 1
 
     async def abort(self) -> None:
         """End all processes, which resets their connections."""
@@ -111,11 +121,13 @@ class ProxyProcesses:
         if self._current is not None:
             _send(self._current, {**order, "ends": self.ends})
             self._line_count += 1
+            self._awaited_count = self._line_count
 
     def _send_ends(self) -> None:
         if self._current is not None:
-            _send(self._current, {"ends": self.ends, "lost": self._lost})
+            _send(self._current, {"ends": self.ends, "starts": self._starts, "lost": self._lost})
             self._line_count += 1
+            self._awaited_count = self._line_count
 
     async def _find_draining(self) -> None:
         self._has_searched = True

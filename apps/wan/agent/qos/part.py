@@ -1,8 +1,10 @@
 """QoS as parts of a gateway. They fail separately: a kernel that cannot duplicate packets still has its queues."""
 
 import asyncio
+import logging
 import time
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 
 from apps.wan.agent.qos.duplication import PacketDuplication
@@ -12,10 +14,13 @@ from apps.wan.agent.shared.exits import exit_of
 from apps.wan.agent.shared.learned_names import LearnedNames
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.shared.queue_layout import class_id, lanes_of
+from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.role import RoleContext
 from nfvportal.datapath.linux.queues import MAJOR
 from nfvportal.datapath.linux.trace_records import Trace
+
+logger = logging.getLogger(__name__)
 
 
 class NamesPart(Part):
@@ -28,8 +33,10 @@ class NamesPart(Part):
         self._names = LearnedNames()
 
     async def reconcile(self) -> None:
-        """Offer the running pairs with the addresses that are known so far."""
-        self.state.classified = self._names.reconcile(self.state.running)
+        """Offer the running pairs with the addresses that are known so far, and the links beyond their thresholds."""
+        state = self.state
+        pairs = self._names.reconcile(state.running)
+        state.classified = [with_avoided(pair, state.feedback.get(pair.number, {})) for pair in pairs]
 
     async def close(self) -> None:
         """Stop listening."""
@@ -99,7 +106,12 @@ class QueuesPart(_ClassPart):
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
-        self.queues = ClassQueues(lambda: state.grants())  # another part sets it later
+        self.queues = ClassQueues(
+            lambda: state.grants(), state.feedback
+        )  # another part sets the grants later
+        self._changed: set[int] = set()
+        self._reshaping = ThreadPoolExecutor(1, "wan-shapers")
+        state.reshape = self._reshape_soon
 
     def explain(self, trace: Trace) -> Mapping[str, object]:
         """Return the queue that a packet's priority selects; a reservation's has no class."""
@@ -117,7 +129,18 @@ class QueuesPart(_ClassPart):
 
     async def close(self) -> None:
         """Close the socket."""
-        self.queues.close()
+        await asyncio.wrap_future(self._reshaping.submit(self.queues.close))
+
+    def _reshape_soon(self, number: int) -> None:
+        self._changed.add(number)
+        self._reshaping.submit(self._reshape)
+
+    def _reshape(self) -> None:
+        try:
+            if numbers := {self._changed.pop() for _ in range(len(self._changed))}:
+                self.queues.regrant(numbers)
+        except OSError as error:
+            logger.warning("could not change the shapers; the next reconciliation retries: %s", error)
 
     def _install(self, pairs: Sequence[PairSpec]) -> None:
         try:

@@ -15,15 +15,17 @@ from typing import Final
 
 from apps.wan.agent.qos.queue_rules import TABLE, rules_text
 from apps.wan.agent.qos.reserved_classes import reserved_classes
-from apps.wan.agent.shared.queue_layout import REPLAY_CLASS, Lane, class_id, lanes_of
+from apps.wan.agent.shared.queue_layout import REPLAY_CLASS, Lane, lanes_of
 from apps.wan.engine.reservations import Grant
+from apps.wan.formats.link_feedback import Feedback, feedback_of
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.probe_codec import HEADER_BYTES, PROBE_BYTES
+from nfvportal.datapath.linux.htb import HtbClass
 from nfvportal.datapath.linux.netlink import ETHERNET_BYTES, QueueCounters
 from nfvportal.datapath.linux.nftables import NftTable
-from nfvportal.datapath.linux.queues import HANDLE, HtbTrees, Tree, add_ifbs, prune_ifbs
+from nfvportal.datapath.linux.queues import HtbTrees, Tree, add_ifbs, prune_ifbs
 
 # Of the rate that probes leave of a link, so that the queue forms here.
 RATE_SHARE: Final = 0.995
@@ -39,6 +41,8 @@ QUEUE_MS, LEAST_QUEUE_MS, LEAST_FRAMES = 30.0, 10.0, 10
 # On a shared uplink every host waits behind every transfer, so it holds less.
 SHARED_QUEUE_MS, SHARED_LEAST_FRAMES = 12.0, 5
 DEEP_QUEUE_MS: Final = 100.0
+# While a shaper is below what is reserved. HTB keeps a class's debt as time, which would be minutes at no rate at all.
+LEAST_CLASS_BPS: Final = 16_000
 _Reading = tuple[float, dict[tuple[str, int], QueueCounters]]
 
 
@@ -57,9 +61,11 @@ class ClassRate:
 class ClassQueues:
     """Keeps queues and rules in line with the site pairs. Its calls wait for commands: not for the probing thread."""
 
-    def __init__(self, grants: Callable[[], Mapping[int, Grant]] = dict) -> None:
-        """Take a function that returns the current grants of all reservations."""
-        self._grants = grants
+    def __init__(
+        self, grants: Callable[[], Mapping[int, Grant]] = dict, feedback: Mapping[int, Feedback] | None = None
+    ) -> None:
+        """Take a function that returns the current grants of all reservations, and the live feedback of all pairs."""
+        self._grants, self._feedback = grants, {} if feedback is None else feedback
         self._lock = threading.Lock()
         self._trees, self._table = HtbTrees(), NftTable(TABLE)
         self._lanes: list[Lane] = []
@@ -102,7 +108,7 @@ class ClassQueues:
             raise InvalidInputError("classes", f"QoS {problem}")
 
     def regrant(self, numbers: Collection[int]) -> None:
-        """Apply the current grants to the queues of some site pairs. Errors as of ``reconcile``."""
+        """Apply the current grants and measured rates to the queues of some site pairs. Errors as of ``reconcile``."""
         with self._lock:
             devices = {lane.device for lane in self._lanes if lane.pair.number in numbers}
             self._trees.update(self._trees_of(lane for lane in self._lanes if lane.device in devices))
@@ -174,45 +180,45 @@ class ClassQueues:
             return time.monotonic(), self._trees.counters({lane.device for lane in self._sending})
 
     def _trees_of(self, lanes: Iterable[Lane]) -> dict[str, Tree]:
-        trees: defaultdict[str, dict[int, str]] = defaultdict(dict)
+        trees: defaultdict[str, dict[int, HtbClass]] = defaultdict(dict)
         for lane in lanes:
             trees[lane.device].update(self._branch(lane))
         return dict(trees)
 
-    def _branch(self, lane: Lane) -> Iterator[tuple[int, str]]:
+    def _branch(self, lane: Lane) -> Iterator[tuple[int, HtbClass]]:
         """Yield the entries of a ``Tree`` for the queues of a link."""
-        link, name, node, rate_bps = lane.link, lane.device, class_id(lane.base), _shaped_bps(lane)
-
-        def htb(least_bps: int, ceil_bps: int, burst_bytes: int) -> str:
-            rates = f"rate {max(8, least_bps)}bit ceil {ceil_bps}bit burst {burst_bytes} cburst {burst_bytes}"
-            return f"htb {rates} quantum {FRAME_BYTES}" + (f" overhead {TUNNEL_BYTES}" if link.tunnel else "")
-
-        def leaf(number: int, shaper: str, prio: int, qdisc: str) -> tuple[int, str]:
-            return number, (
-                f"class replace dev {name} parent {node} classid {class_id(number)} {shaper} prio {prio}\n"
-                f"qdisc replace dev {name} parent {class_id(number)} {qdisc}"
-            )
-
+        link, ceiling_bps = lane.link, lane.link.rate_from(lane.sender)
+        measured = feedback_of(self._feedback.get(lane.pair.number, {}), link)
+        rate_bps = _shaped_bps(lane, measured.shaped.sent_by(lane.sender))
+        # A new limit empties a queue, so limits follow the measured rate only in powers of two.
+        halvings = max(0, round(math.log2(ceiling_bps / measured.rates.sent_by(lane.sender))))
+        sized_bps = _shaped_bps(lane, ceiling_bps >> halvings)
         burst = max(FRAME_BYTES, int(rate_bps / 8 * BURST_S))
-        deep = f"bfifo limit {_limit_bytes(rate_bps, max(DEEP_QUEUE_MS, self._queue_ms[link.name]), LEAST_FRAMES)}"
-        yield (
-            lane.base,
-            f"class replace dev {name} parent {HANDLE} classid {node} {htb(rate_bps, rate_bps, burst)}",
-        )
+        root = HtbClass(0, rate_bps, rate_bps, burst, TUNNEL_BYTES if link.tunnel else 0)
+        deep = f"bfifo limit {_limit_bytes(sized_bps, max(DEEP_QUEUE_MS, self._queue_ms[link.name]), LEAST_FRAMES)}"
+
+        def leaf(least_bps: int, prio: int, qdisc: str) -> HtbClass:
+            return root._replace(parent=lane.base, rate_bps=max(8, least_bps), prio=prio, qdisc=qdisc)
+
+        yield lane.base, root
         rest_bps = rate_bps
         for own in reserved_classes(lane, rate_bps, self._grants()):
             rest_bps -= own.rate_bps * own.is_in_use
             if lane.is_download:  # the headquarters has already applied the reservation's limits
-                yield leaf(lane.reserved(own.slot), htb(own.rate_bps, rate_bps, burst), 0, deep)
+                yield lane.reserved(own.slot), leaf(own.rate_bps, 0, deep)
             else:
-                shaper = htb(own.rate_bps, own.ceil_bps, min(burst, max(own.limit_bytes, own.rate_bps // 80)))
-                yield leaf(lane.reserved(own.slot), shaper, 0, f"bfifo limit {own.limit_bytes}")
+                limited = leaf(own.rate_bps, 0, f"bfifo limit {own.limit_bytes}")
+                burst_bytes = min(burst, max(own.limit_bytes, own.rate_bps // 80))
+                yield (
+                    lane.reserved(own.slot),
+                    limited._replace(ceil_bps=own.ceil_bps, burst_bytes=burst_bytes),
+                )
         # Reservations borrow first, so the shares of disabled classes must not be left over.
         shares = sum(each.share for each in lane.classes) if lane.pair.reservations else 1
         for at, each in enumerate(lane.classes):
-            shaper = htb(int(rest_bps * each.share / shares), rate_bps, burst)
-            yield leaf(lane.class_number(at), shaper, at, self._class_qdisc(lane, rate_bps))
-        yield leaf(lane.base + REPLAY_CLASS, htb(rate_bps // 100, rate_bps, burst), 1, deep)
+            least_bps = max(int(rest_bps * each.share / shares), min(rate_bps // 100, LEAST_CLASS_BPS))
+            yield lane.class_number(at), leaf(least_bps, at, self._class_qdisc(lane, sized_bps))
+        yield lane.base + REPLAY_CLASS, leaf(rate_bps // 100, 1, deep)
 
     def _class_qdisc(self, lane: Lane, rate_bps: int) -> str:
         if self._leaves[0] == "fq_codel":
@@ -234,10 +240,9 @@ def _limit_bytes(rate_bps: int, queue_ms: float, least_frames: int) -> int:
     return max(least_frames * FRAME_BYTES, int(rate_bps * queue_ms / 8000))
 
 
-def _shaped_bps(lane: Lane) -> int:
+def _shaped_bps(lane: Lane, whole_bps: int) -> int:
     """Return what the shaper lets through. Probes bypass it, and get half of the link at most."""
     probe_bytes = PROBE_BYTES + HEADER_BYTES + (TUNNEL_BYTES if lane.link.tunnel else ETHERNET_BYTES)
-    whole_bps = lane.link.rate_from(lane.sender)
     probes_bps = min(whole_bps / 2, 8000 * probe_bytes / lane.pair.detector.interval_ms)
     share = DRAINING_RATE_SHARE if lane.pair.reservations or lane.is_download else RATE_SHARE
     return int((whole_bps - probes_bps) * share)

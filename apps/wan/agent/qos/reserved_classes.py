@@ -36,6 +36,5 @@ def reserved_classes(lane: Lane, link_bps: int, grants: Mapping[int, Grant]) -> 
                 floor_bps = min(rate_bps, max(8, int(link_bps * FLOOR_SHARE)))
                 rate_bps, is_in_use = max(floor_bps, grant.rates.sent_by(lane.sender)), True
             ceil_bps = min(link_bps, each.maximum.sent_by(lane.sender))
-            rate_bps = min(rate_bps, ceil_bps)
             limit_bytes = min(MAX_QUEUE_BYTES, max(MIN_QUEUE_BYTES, int(rate_bps * each.queue_ms / 8000)))
-            yield ReservedClass(each.slot, rate_bps, ceil_bps, limit_bytes, is_in_use)
+            yield ReservedClass(each.slot, min(rate_bps, ceil_bps), ceil_bps, limit_bytes, is_in_use)

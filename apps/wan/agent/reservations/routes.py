@@ -61,9 +61,10 @@ class ReservationRoutes:
         inputs = pair, present, health
         if (known := self._plans.get(pair.number)) and known.inputs == inputs:
             return known
+        rates = {link.name: link.rates for link in pair.links} | dict(health.rates)
         grants = allocate(
             [each.demand for each in pair.reservations],
-            {link.name: reservable(link.rate_bps, link.upload_bps) for link in pair.links},
+            {name: reservable(each.down_bps, each.up_bps) for name, each in rates.items()},
             [tier.intersection(present) for tier in health.tiers],
         )
         return _Plan(inputs, grants, list(_entries(pair, grants, present, health.mtu_bytes)))

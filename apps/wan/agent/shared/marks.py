@@ -4,7 +4,12 @@ from typing import Final
 
 from apps.wan.engine.reservations import MAX_PER_PAIR
 from apps.wan.formats.pair_spec import PairSpec, Tunnel
-from nfvportal.datapath.linux.numbers import INTERNET_CONNECTIONS, RESERVATION_MARKS, SITE_TABLES
+from nfvportal.datapath.linux.numbers import (
+    CARRIER_MARKS,
+    INTERNET_CONNECTIONS,
+    RESERVATION_MARKS,
+    SITE_TABLES,
+)
 
 IS_RESERVED: Final = f"meta mark {RESERVATION_MARKS[0]:#x}-{RESERVATION_MARKS[-1]:#x}"
 # The port of a tunnel is at least 10,000, which leaves the numbers below for other uses.
@@ -20,6 +25,11 @@ HAIRPIN_MARK: Final = INTERNET_CONNECTIONS[4]
 def id_of(number: int, index: int) -> int:
     """Return the number of a virtual subnet's nexthop and table, by the number of its site pair."""
     return SITE_TABLES[256 * number + index]
+
+
+def carrier_mark(pair: PairSpec, index: int) -> int:
+    """Return the mark of packets that take the route of one of ``pair.carriers``. A headquarters shares the marks."""
+    return id_of(pair.number, index) if pair.side == "a" else CARRIER_MARKS[index]
 
 
 def mark_of(pair: PairSpec, slot: int) -> int:

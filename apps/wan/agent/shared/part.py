@@ -10,9 +10,11 @@ from typing import Any, ClassVar, NamedTuple
 
 from apps.wan.agent.shared.uplinks import Uplinks
 from apps.wan.engine.diagnosis import Result
-from apps.wan.engine.reservations import Grant
+from apps.wan.engine.link_condition import LinkCondition
+from apps.wan.engine.reservations import Grant, Rates
 from apps.wan.formats.gateway_spec import AskedPair, GatewaySettings
-from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.link_feedback import Feedback, feedback_of
+from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 from nfvportal.agent.role import RoleContext
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.trace_records import Trace
@@ -35,10 +37,11 @@ class TunnelFacts:
 
 
 class LinkHealth(NamedTuple):
-    """The usable links of a site pair as ``allocate`` takes them, and their smallest path MTU or 0."""
+    """The usable links of a site pair as ``allocate`` takes them, their smallest path MTU or 0, and measured rates."""
 
     tiers: tuple[frozenset[str], ...]
     mtu_bytes: int = 0
+    rates: tuple[tuple[str, Rates], ...] = ()
 
 
 class Hearing(NamedTuple):
@@ -89,6 +92,10 @@ class GatewayState:
     hearing: Callable[[], Mapping[int, Hearing]] = dict
     link_states: dict[str, str] = field(default_factory=dict)
     round_trips_ms: Mapping[str, float] = field(default_factory=dict)
+    # The probing thread changes these two in place: by link, and by the number of the pair.
+    conditions: dict[str, LinkCondition] = field(default_factory=dict)
+    feedback: dict[int, Feedback] = field(default_factory=dict)
+    mapping: Callable[[int], Mapping[int, str]] = lambda number: {}
     report_soon: Callable[[], None] = lambda: None
     # Pair whose other end has just fallen silent -> the fast passes that are left.
     silent: Counter[str] = field(default_factory=Counter)
@@ -100,10 +107,14 @@ class GatewayState:
     provider_mtus: Callable[[], Mapping[str, int]] = dict
     internet_mode: str = ""
     provider_dns: ProviderDns | None = None
+    # DNS name -> the nftables sets that the resolver adds its addresses to, as dnsmasq writes them.
+    name_sets: Mapping[str, Sequence[str]] = field(default_factory=dict)
     # The TCP proxy.
     is_proxying: bool = False
-    # QoS: the running pairs, with the addresses that their classes' DNS names have so far.
+    # QoS: the running pairs, with the addresses that their classes' DNS names have so far, and the links that they
+    # avoid now. ``reshape`` applies the feedback of a pair to its queues, and returns at once.
     classified: Sequence[PairSpec] = ()
+    reshape: Callable[[int], None] = lambda number: None
 
     @property
     def due(self) -> Mapping[int, AskedPair]:
@@ -123,6 +134,10 @@ class GatewayState:
             for name, address in reversed(self.shared_addresses)
             if name in self.uplinks.networks and ":" not in address
         }
+
+    def rates_of(self, pair: PairSpec, link: GatewayLink) -> Rates:
+        """Return what a link delivers: as measured, or else as configured."""
+        return feedback_of(self.feedback.get(pair.number, {}), link).rates
 
     def set_findings(self, part: "Part", results: Sequence[Result]) -> None:
         """Replace a part's findings. Other threads read the mapping, so it is never changed in place."""

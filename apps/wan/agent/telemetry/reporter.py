@@ -3,6 +3,7 @@
 | samples of | while watched | otherwise |
 |---|---|---|
 | links | all, and a summary a minute | that summary, changes of state, and all samples around an incident |
+| measured rates | all | the last of each minute |
 | traffic classes | all rates, and the volumes once a minute | those volumes |
 | the TCP proxy | all | none |
 | usage | all | a sum every five minutes |
@@ -40,7 +41,7 @@ from nfvportal.agent.role import RoleContext, SummarisingContext
 SPREAD_S: Final = 20.0
 INCIDENT_EVERY_S: Final = 2.0
 # Columns of the batches that a portal without summaries does not know.
-SUMMARIES_ONLY: Final = frozenset({"host_mac", "rule_key", "denied_by"})
+SUMMARIES_ONLY: Final = frozenset({"down_bps", "host_mac", "rule_key", "denied_by"})
 
 
 class Reporter:
@@ -65,12 +66,14 @@ class Reporter:
         self._slowest_bps = math.inf
         self._volumes: Counter[tuple[str, str]] = Counter()  # by link and class
         self._newest: dict[str, list[Row]] = {}  # what a page that opens needs first
+        self._rates: dict[str, Row] = {}  # by link, until they are sent
         self._incident_due_s = 0.0
         self._delay_s = random.uniform(1, SPREAD_S)  # noqa: S311  # spreads load
         self._timer: asyncio.TimerHandle | None = None
         # A column that only one kind of batch has -> what takes its rows.
         self._kinds: dict[str, Callable[[list[Row]], None]] = {
             "loss_ratio": self._take_links,
+            "down_bps": self._take_rates,
             "name": self._take_classes,
             "connection_count": self._take_proxy,
             "destinations": self._take_usage,
@@ -138,6 +141,7 @@ class Reporter:
             busiest = self._load.take_busiest(minute_of(at_s), self._slowest_bps)
             self._keep(
                 minutes,
+                [self._rates.pop(name) for name in list(self._rates)],
                 volumes,
                 usage,
                 load if self._is_summarising and self._is_active() else [],
@@ -172,6 +176,7 @@ class Reporter:
             self._send(row for link in links for row in link.take_unsent())
             for rows in self._newest.values():
                 self._send(row for row in rows if row["pair"] in watched)
+            self._take_rates([])
             self._take_usage([])
             self._take_firewall(self._firewall.add_hits, [])
 
@@ -193,6 +198,14 @@ class Reporter:
             self._incident_due_s = now_s + INCIDENT_EVERY_S
             # They must be acknowledged, because the connection to the portal may run over the link that failed.
             self._keep([row for link in self._links.values() for row in link.take_unsent()])
+
+    def _take_rates(self, rows: list[Row]) -> None:
+        self._rates |= {row["link"]: row for row in rows}
+        watched = self._watched()
+        names = [
+            name for name in self._rates if name in self._pair_of and self._pair_of[name].name in watched
+        ]
+        self._keep([self._rates.pop(name) for name in names])
 
     def _take_classes(self, rows: list[Row]) -> None:
         watched = self._watched()

@@ -16,7 +16,7 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -71,6 +71,8 @@ PROXIES = {
 class InternetBed:
     """The namespaces, their agents, and sockets in them."""
 
+    wires, setup = WIRES, SETUP
+
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._agents: dict[str, subprocess.Popen[bytes]] = {}
@@ -117,10 +119,10 @@ class InternetBed:
 
     def start(self) -> None:
         """Create the network, and a WireGuard key for each gateway."""
-        for node in SETUP:
+        for node in self.setup:
             run("ip", "netns", "add", self.namespace(node))
             self.run(node, "ip link set lo up")
-        for near, far in WIRES:
+        for near, far in self.wires:
             self.run(
                 near[0], f"ip link add {near[1]} type veth peer name {far[1]} netns {self.namespace(far[0])}"
             )
@@ -128,7 +130,7 @@ class InternetBed:
                 if address:
                     self.run(node, f"ip address add {address}/24 dev {interface}")
                 self.run(node, f"ip link set {interface} up")
-        for node, commands in SETUP.items():
+        for node, commands in self.setup.items():
             for command in commands:
                 self.run(node, command)
         for side in "ab":
@@ -144,7 +146,7 @@ class InternetBed:
             agent.wait()
         for side in self._agents:
             print(self.log(side), file=sys.stderr)
-        for node in SETUP:
+        for node in self.setup:
             for process in run("ip", "netns", "pids", self.namespace(node), may_fail=True).split():
                 run("kill", "-KILL", process, may_fail=True)
             run("ip", "netns", "delete", self.namespace(node), may_fail=True)
@@ -158,9 +160,13 @@ class InternetBed:
         qos_mbps: int = 0,
         lan: dict[str, Any] | None = None,
         hub_lan: dict[str, Any] | None = None,
+        edit: Callable[[dict[str, Any]], dict[str, Any]] = dict,
         **policy: Any,
     ) -> None:
-        """Give the agents a policy; ``None`` is unmanaged. ``qos_mbps`` enables QoS for links of that rate."""
+        """Give the agents a policy; ``None`` is unmanaged. ``qos_mbps`` enables QoS for links of that rate.
+
+        ``edit`` gets each gateway's spec last, and returns the one to use.
+        """
         self._revision += 1
         policies = {
             "a": {"mode": mode, "targets": [UNREACHABLE, SERVER], **policy},
@@ -181,7 +187,7 @@ class InternetBed:
             if qos_mbps:
                 links = [link | {"rate_bps": qos_mbps * 10**6} for link in spec["links"]]
                 spec |= {"classes": CLASSES, "links": links}
-            desired = {"wan.gateway": {"revision": self._revision, "spec": spec}}
+            desired = {"wan.gateway": {"revision": self._revision, "spec": edit(spec)}}
             (self._folder / "next.json").write_text(json.dumps(desired))
             (self._folder / "next.json").replace(self._folder / side / "desired.json")
             if side in self._agents:

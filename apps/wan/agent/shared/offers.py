@@ -1,0 +1,42 @@
+"""What the links of a site pair offer to new traffic, and the marks that lead to them."""
+
+from apps.wan.agent.shared.marks import carrier_mark
+from apps.wan.agent.shared.part import GatewayState
+from apps.wan.engine.link_shares import Offer
+from apps.wan.formats.pair_spec import PairSpec
+
+
+def link_marks(state: GatewayState, pair: PairSpec, version: int) -> dict[str, int]:
+    """Return link -> the mark of packets that take it now. The default subnet's link is the first."""
+    mapping = state.mapping(pair.number)
+    marks: dict[str, int] = {}
+    for index in pair.carriers(version):
+        if index in mapping:
+            marks.setdefault(mapping[index], carrier_mark(pair, index))
+    return marks
+
+
+def offers_of(state: GatewayState, pair: PairSpec, names: list[str], *, is_loaded: bool) -> list[Offer]:
+    """Return the offers of the first of some links, and of those others that are fit for any traffic.
+
+    Args:
+        is_loaded: whether the current load counts. An offer is then for the fuller direction.
+    """
+    links = {link.name: link for link in pair.links}
+    offers: list[Offer] = []
+    for name in names:
+        link, condition = links.get(name), state.conditions.get(name)
+        if link is None or condition is None:
+            continue
+        if not offers or (
+            condition.state in ("up", "pausing") and not link.idle_s and name not in pair.drained
+        ):
+            rates = state.rates_of(pair, link)
+            used = (
+                max(load / rate for load, rate in zip(condition.load, rates, strict=True)) if is_loaded else 0
+            )
+            rtt_ms = condition.rtt_ms if is_loaded else condition.empty_rtt_ms
+            offers.append(
+                Offer(name, rates.down_bps, rtt_ms or 0, used * rates.down_bps, condition.state == "pausing")
+            )
+    return offers

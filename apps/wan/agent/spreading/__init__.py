@@ -1,0 +1,1 @@
+"""Spreads whole flows over the links of a site pair."""

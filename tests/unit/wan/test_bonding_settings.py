@@ -1,0 +1,32 @@
+"""The settings that use several links together: defaults, hints, and what the gateways get."""
+
+import re
+
+import pytest
+
+from apps.wan.models import SitePair
+from apps.wan.selectors.bonding import BONDING_FIELDS
+from apps.wan.services.pairs import pair_fields_save
+from apps.wan.specs.gateway import gateway_spec
+from tests.support.people import session_client
+
+pytestmark = pytest.mark.django_db
+
+
+def test_a_new_branch_has_them_and_an_existing_pair_gets_hints(pair):
+    admin = session_client("admin")
+    form = admin.get("/wan/sites/add/").content.decode()
+    assert all(re.search(rf'name="{name}"[^>]* checked', form) for name in BONDING_FIELDS)
+    assert not any(getattr(pair, name) for name in BONDING_FIELDS)
+    assert "Spread flows lets UDP" in admin.get(f"/wan/pairs/{pair.name}/").content.decode()
+    SitePair.objects.update(**dict.fromkeys(BONDING_FIELDS, True))
+    assert "Get more from these links" not in admin.get(f"/wan/pairs/{pair.name}/").content.decode()
+
+
+def test_both_gateways_get_the_settings_and_the_thresholds(pair):
+    fields = {"measures_rates": True, "spreads_flows": True, "traffic_classes": ["voice"]}
+    pair_fields_save(entity=pair, fields=fields | {"class_limits": ["voice=150ms", "voice=1%"]}, actor="test")
+    for gateway in (pair.gateway_a, pair.gateway_b):
+        (spec,) = gateway_spec(gateway)["pairs"]
+        assert (spec["measures_rates"], spec["spreads_flows"]) == (True, True)
+        assert (spec["classes"][0]["max_rtt_ms"], spec["classes"][0]["max_loss_ratio"]) == (150, 0.01)
