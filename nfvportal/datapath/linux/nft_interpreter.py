@@ -82,9 +82,7 @@ class Ruleset:
 
 
 def _only_diverts(chain: Json) -> bool:
-    is_diversion = chain["family"] == "netdev" or chain["name"].startswith(
-        (DIVERSION_CHAINS, BALANCING_CHAINS)
-    )
+    is_diversion = chain["family"] == "netdev" or chain["name"].startswith(DIVERSION_CHAINS)
     return bool(is_diversion and chain["table"].startswith(OWN_TABLES))
 
 
@@ -160,6 +158,8 @@ class Interpreter:
 
     def _run(self, table: Table, name: str) -> str:
         """Return ``accept`` or ``drop``; empty at the end of the chain. The kernel permits no loops."""
+        if table[1].startswith(OWN_TABLES) and name.startswith(BALANCING_CHAINS):
+            return ""
         expressions = Expressions(self._state, self._host, self._ruleset.sets[table])
         for rule in self._ruleset.rules[table, name]:
             self._place = TraceEvent(

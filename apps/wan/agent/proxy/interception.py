@@ -21,7 +21,7 @@ from ipaddress import collapse_addresses, ip_network
 from pathlib import Path
 from typing import Any, Final
 
-from apps.wan.agent.proxy.process import End
+from apps.wan.agent.proxy.process import READY_COUNT, End
 from apps.wan.agent.proxy.supervision import ProxyProcesses
 from apps.wan.agent.shared.marks import IS_RESERVED
 from apps.wan.engine.addresses import EVERYWHERE, of_version
@@ -32,7 +32,7 @@ from nfvportal.datapath.linux.commands import CommandTimeoutError
 from nfvportal.datapath.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
 from nfvportal.datapath.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
 from nfvportal.datapath.linux.nft_state import table_dormancy
-from nfvportal.datapath.linux.nftables import FAMILIES, NftTable, chain, has_table, nft
+from nfvportal.datapath.linux.nftables import BALANCING_CHAINS, FAMILIES, NftTable, chain, has_table, nft
 from nfvportal.datapath.linux.numbers import (
     PROXY_BEFORE_INPUT,
     PROXY_DISCARD,
@@ -69,6 +69,10 @@ SHUT_OUT: Final = "shut_out"
 # Of subflows beside the first: ours, and the kernel's own.
 SUBFLOW_LIMIT, SUBFLOW_LIMIT_BEFORE = 8, 2
 MAX_PORTS_TOLD: Final = 5
+# A connection between the gateways takes three round trips to open. If they are longer than this, nobody waits for one.
+NEAR_RTT_MS: Final = 10.0
+# The rules follow a round-trip time that has changed by this factor.
+RTT_CHANGE: Final = 1.5
 
 
 class TcpProxy:
@@ -84,6 +88,7 @@ class TcpProxy:
         self.processes = ProxyProcesses(state_dir, self._tell)
         self._table, self._handshakes = NftTable(TABLE), NftTable(HANDSHAKES_TABLE)
         self._rejected = ""
+        self._rtts_ms: dict[int, float] = {}
         # IPv6 joins with the first pair that asks for it, and stays for as long as its connections may.
         self._versions = {4, 6} if _has_ipv6_table() else {4}
         self._routes = PolicyRoutes("TCP proxy", STEERING_PROTOCOL, {RULE.table})
@@ -114,6 +119,16 @@ class TcpProxy:
             await asyncio.to_thread(self._remove)
         if trouble := trouble or _firewall_words(shut_out):
             raise InvalidInputError("tcp_proxy", trouble)
+
+    def note_round_trips(self, rtts_ms: Mapping[int, float]) -> None:
+        """Take each site pair's round-trip time, for the next ``reconcile``."""
+        before, self._rtts_ms = self._rtts_ms, {}
+        for number, rtt_ms in rtts_ms.items():
+            known_ms = before.get(number, 0.0)
+            if known_ms / RTT_CHANGE <= rtt_ms <= known_ms * RTT_CHANGE and known_ms:
+                self._rtts_ms[number] = known_ms
+            elif rtt_ms > NEAR_RTT_MS:
+                self._rtts_ms[number] = rtt_ms
 
     @property
     def is_intercepting(self) -> bool:
@@ -147,7 +162,9 @@ class TcpProxy:
             self._rejected = "" if isinstance(error, CommandTimeoutError) else text
             logger.warning("clients of the TCP proxy connect before their servers respond: %s", error)
         try:
-            return self._table.ensure("".join(_filter(pairs, each) for each in sorted(self._versions)))
+            return self._table.ensure(
+                "".join(_filter(pairs, each, self._rtts_ms) for each in sorted(self._versions))
+            )
         except OSError as error:
             words = f"needs a kernel with nft_tproxy, nft_socket and nft_fib on this device ({error})"
             raise InvalidInputError("tcp_proxy", words[:400]) from error
@@ -205,7 +222,7 @@ def _end_of(pair: PairSpec) -> End:
     return end._replace(takes_ipv6_at=listens_at(pair.number, 6)) if proxy.hosts6 else end
 
 
-def _filter(pairs: Collection[PairSpec], version: int) -> str:
+def _filter(pairs: Collection[PairSpec], version: int, rtts_ms: Mapping[int, float]) -> str:
     """Return the rules for nft: who is taken, and what is carried already.
 
     Firewalls that refuse with an answer leave no second try to a host. So a port stays shut out for a day, or until the
@@ -218,9 +235,11 @@ def _filter(pairs: Collection[PairSpec], version: int) -> str:
         f"table {FAMILIES[version]} {TABLE} {{",
         f"set {SHUT_OUT} {{",
         "type iface_index . inet_service; size 65535; flags dynamic, timeout; timeout 1d",
-        "}\nchain hosts {",
+        "}",
+        *(_burst_limit(pair.number, rtts_ms[pair.number]) for pair in pairs if pair.number in rtts_ms),
+        "chain hosts {",
         f"{IS_RESERVED} return",
-        *_takings(pairs, version),
+        *_takings(pairs, version, rtts_ms),
         "}\nchain take {",
         str(PROXY_INTERCEPTION),
         # First: a host may use a port again of which the kernel still remembers the last connection.
@@ -299,7 +318,14 @@ def _firewall_words(shut_out: Sequence[tuple[str, int]]) -> str:
     )
 
 
-def _takings(pairs: Collection[PairSpec], version: int) -> Iterator[str]:
+def _burst_limit(number: int, rtt_ms: float) -> str:
+    """Return the chain that lets the kernel forward the connections for which the process would have no way ready."""
+    per_minute = max(1, int(60_000 * READY_COUNT / (4 * rtt_ms)))
+    limit = f"limit rate over {per_minute}/minute burst {READY_COUNT} packets accept"
+    return chain(f"{BALANCING_CHAINS}{number}", "", "socket transparent 1 return", limit)
+
+
+def _takings(pairs: Collection[PairSpec], version: int, limited: Collection[int]) -> Iterator[str]:
     ip = FAMILIES[version]
     for pair in pairs:
         if (proxy := pair.proxy) is None or not (hosts := _set_of([*proxy.hosts, *proxy.hosts6], version)):
@@ -310,15 +336,17 @@ def _takings(pairs: Collection[PairSpec], version: int) -> Iterator[str]:
         bypass = _set_of([*proxy.bypass_prefixes, *proxy.bypass_prefixes6, *public], version)
         ports = ", ".join(map(str, proxy.bypass_ports))
         place = listens_at(pair.number) if version == 4 else f"[{listens_at(pair.number, 6)}]"
-        yield " ".join(
+        match = " ".join(
             (
                 f"meta l4proto tcp {ip} saddr {{ {hosts} }}",
                 f"{ip} daddr != {{ {bypass} }}" if bypass else "",
                 f"tcp dport != {{ {ports} }}" if ports else "",
                 f"fib daddr . mark oifname {{ {links} }}",
-                f"tproxy to {place}:{pair.probe_port} meta mark set {PROXY_MARK} accept",
             )
         )
+        if pair.number in limited:
+            yield f"{match} jump {BALANCING_CHAINS}{pair.number}"
+        yield f"{match} tproxy to {place}:{pair.probe_port} meta mark set {PROXY_MARK} accept"
 
 
 def _set_of(prefixes: Iterable[str], version: int) -> str:

@@ -46,7 +46,7 @@ class ProxyPart(Part):
         try:
             if not self.state.is_active:
                 await self._proxy.processes.abort()
-            self._proxy.processes.advise({pair.number: self._start_of(pair) for pair in self.users()})
+            self._advise()
             await self._proxy.reconcile(self.users(), lost)
             self._follow_routes()
             former = self._proxy.processes.former_ends
@@ -55,15 +55,20 @@ class ProxyPart(Part):
             self.state.is_proxying = self._proxy.is_intercepting
             self._judge()
 
-    def _start_of(self, pair: PairSpec) -> Start:
-        """Return how a pair's transfers begin. Rounded, so that it seldom changes."""
-        marks = link_marks(self.state, pair, 4)
-        avoided = {name for each in pair.classes if not each.match for name in each.avoids}
-        if not (offers := offers_of(self.state, pair, list(marks), is_loaded=False)):
-            return Start()
-        name, after_s = transfer_start([each for each in offers if each.name not in avoided] or offers)
-        rtt_ms = next(each.rtt_ms for each in offers if each.name == name)
-        return Start(marks[name], round(after_s, 1), round(rtt_ms, -1))
+    def _advise(self) -> None:
+        """Tell the proxy how each pair's transfers begin, and how long a round trip takes."""
+        starts, rtts_ms = {}, {}
+        for pair in self.users():
+            marks = link_marks(self.state, pair, 4)
+            avoided = {name for each in pair.classes if not each.match for name in each.avoids}
+            if offers := offers_of(self.state, pair, list(marks), is_loaded=False):
+                name, after_s = transfer_start(
+                    [each for each in offers if each.name not in avoided] or offers
+                )
+                starts[pair.number] = Start(marks[name], round(after_s, 1))
+                rtts_ms[pair.number] = next(each.rtt_ms for each in offers if each.name == name)
+        self._proxy.processes.advise(starts)
+        self._proxy.note_round_trips(rtts_ms)
 
     def _follow_routes(self) -> None:
         """A proxied connection needs no route to its other host, so it would outlive the withdrawal of one."""

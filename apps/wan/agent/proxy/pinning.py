@@ -21,12 +21,10 @@ class Start(NamedTuple):
     Args:
         mark: of the best link; 0 uses all links at once.
         bond_after_s: from then on, a transfer uses all links.
-        rtt_ms: of the best link.
     """
 
     mark: int = 0
     bond_after_s: float = 0.0
-    rtt_ms: float = 0.0
 
 
 class Pin:

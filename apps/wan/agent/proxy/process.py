@@ -39,12 +39,10 @@ from apps.wan.agent.proxy.handshakes import Handshakes
 from apps.wan.agent.proxy.pinning import Start, set_mark
 from apps.wan.agent.proxy.relay import (
     IPPROTO_MPTCP,
-    READY_COUNT,
     SERVER_WITHIN_S,
     SPARE_S,
     Address,
     Carried,
-    Demand,
     Spare,
     connect_as,
     open_socket,
@@ -55,13 +53,12 @@ from nfvportal.datapath.linux.confinement import Confinement
 from nfvportal.datapath.linux.realtime import use_precedence
 
 NONCE_BYTES: Final = 16
+READY_COUNT: Final = 4
 LOOK_EVERY_S: Final = 1.0
 TELL_EVERY_S: Final = 1.0
 ANSWER_WITHIN_S: Final = 3.0
 # For a way that the branch opens next; a host is better off with one link than with waiting.
 NEXT_WAY_WITHIN_S: Final = 0.2
-# A new way takes three round trips. If they are longer than this, a host that finds none ready is connected directly.
-NEAR_RTT_MS: Final = 10.0
 CALL_WITHIN_S: Final = 2 * SPARE_S
 MAX_LINE_BYTES: Final = 1 << 24
 # It speaks with the addresses and ports of hosts.
@@ -153,6 +150,9 @@ class Taker:
 
     Args:
         find_way: returns a way to the other gateway, or raises ``OSError``.
+
+    Attributes:
+        peer_ability: what the other gateway last said that it can do. The kernel forwards what it cannot carry.
     """
 
     def __init__(
@@ -166,7 +166,9 @@ class Taker:
         self._carried = carried
         self._handshakes = handshakes
         self._find_way = find_way
-        self._listeners: list[asyncio.Task[None]] = []
+        self.peer_ability = 0
+        self._priority = 0
+        self._listeners: dict[Address, asyncio.Task[None]] = {}
 
     async def follow(self, has_peer: bool) -> None:
         """Take connections while the other gateway answers."""
@@ -176,18 +178,19 @@ class Taker:
 
     def switch(self, is_on: bool) -> None:
         """Take new connections from now on, or none; those under way go on."""
+        number = self._end.number
+        places = self._end.places[: 2 if self.peer_ability >= _CAN_IPV6 else 1] if is_on else []
         if is_on and not self._listeners:
-            priority = self._handshakes.start(self._end.number, self._connect)
-            self._listeners = [
-                asyncio.create_task(self._carried.listen(place, socket.IPPROTO_TCP, self._take, priority))
-                for place in self._end.places
-            ]
-            self._carried.taking.add(self._end.number)
+            self._priority = self._handshakes.start(number, self._connect)
+            self._carried.taking.add(number)
         elif not is_on and self._listeners:
-            while self._listeners:
-                self._listeners.pop().cancel()
-            self._handshakes.stop(self._end.number)
-            self._carried.taking.discard(self._end.number)
+            self._handshakes.stop(number)
+            self._carried.taking.discard(number)
+        for place in self._listeners.keys() - places:
+            self._listeners.pop(place).cancel()
+        for place in set(places) - self._listeners.keys():
+            listening = self._carried.listen(place, socket.IPPROTO_TCP, self._take, self._priority)
+            self._listeners[place] = asyncio.create_task(listening)
 
     async def _take(self, host: socket.socket) -> None:
         with host, contextlib.suppress(OSError):
@@ -196,7 +199,7 @@ class Taker:
                 await self._carried.relay(self._end.number, host, way)
 
     async def _connect(self, source: Address, target: Address) -> socket.socket:
-        """Return a connection that leads to a server; a direct one if the other gateway cannot take it now.
+        """Return a connection that leads to a server; a direct one if the other gateway does not respond.
 
         Raises:
             OSError: the server refuses, or does not respond.
@@ -221,18 +224,15 @@ class Branch:
         self._carried = carried
         self._taker = Taker(end, carried, handshakes, self._find_way)
         self._ready = Spare()
-        self._demand, self._lent_demand = Demand(), Demand()
-        self._lending: set[asyncio.Task[None]] = set()
         self._is_short = asyncio.Event()
         self._peer = f"the headquarters at {end.called_at[0]}, TCP port {end.called_at[1]}"
         self.fault: Fault | None = Fault(f"has no answer from {self._peer}", "peer")
 
     async def run(self) -> None:
         """Keep ways ready, and take connections while there are some."""
+        lending = [asyncio.create_task(self._lend()) for _ in range(READY_COUNT)]
         try:
             while True:
-                while len(self._lending) < self._lent_demand.wanted:
-                    self._lending.add(asyncio.create_task(self._lend()))
                 await self._refill()
                 await self._taker.follow(self.fault is None)
                 with contextlib.suppress(TimeoutError):
@@ -241,7 +241,7 @@ class Branch:
                 self._is_short.clear()
         finally:
             self._taker.switch(False)
-            for task in self._lending:
+            for task in lending:
                 task.cancel()
             self._ready.close()
 
@@ -253,8 +253,7 @@ class Branch:
             except OSError as error:
                 self._note(Fault(f"cannot connect from {self._end.sources[0]}: {_cause(error)}"))
                 return
-        wanted = READY_COUNT if self.fault else self._demand.wanted
-        ways = [self._open(is_lent=False) for _ in range(wanted - len(self._ready))]
+        ways = [self._open(is_lent=False) for _ in range(READY_COUNT - len(self._ready))]
         answers = await asyncio.gather(*ways, return_exceptions=True)
         for way in answers:
             if isinstance(way, socket.socket):
@@ -279,17 +278,12 @@ class Branch:
         return way
 
     async def _find_way(self) -> socket.socket:
-        self._demand.count()
         self._is_short.set()
-        if self._ready:
-            return self._ready.take()
-        if self._carried.start_of(self._end.number).rtt_ms > NEAR_RTT_MS:
-            raise BlockingIOError("no connection is ready")
-        return await self._open(is_lent=False)
+        return self._ready.take() if self._ready else await self._open(is_lent=False)
 
     async def _lend(self) -> None:
         """Keep a way ready for the headquarters' hosts; once one needs it, carry that and open the next."""
-        while len(self._lending) <= self._lent_demand.wanted:
+        while True:
             try:
                 way = await self._open(is_lent=True)
             except OSError:
@@ -303,10 +297,7 @@ class Branch:
             except BaseException:
                 way.close()
                 raise
-            self._lent_demand.count()
-            self._is_short.set()
             self._carried.start(_deliver(self._carried, self._end, way, call))
-        self._lending.discard(asyncio.current_task())
 
     async def _open(self, *, is_lent: bool) -> socket.socket:
         """Return a new way that the headquarters has accepted."""
@@ -318,7 +309,7 @@ class Branch:
                 nonce = await read_exactly(way, NONCE_BYTES)
                 digest = _digest(self._end.key, is_lent, nonce)
                 await loop.sock_sendall(way, _PROOF.pack(self._end.number, _CAN_IPV6 * is_lent, digest))
-                _abilities[way] = (await read_exactly(way, 1))[0]
+                _abilities[way] = self._taker.peer_ability = (await read_exactly(way, 1))[0]
         except BaseException:
             way.close()
             raise
@@ -329,7 +320,7 @@ class Headquarters:
     """Side ``b`` of a site pair: uses the ways that the branch has opened for it."""
 
     def __init__(self, end: End, carried: Carried, handshakes: Handshakes) -> None:
-        self.end, self._carried = end, carried
+        self.end = end
         self._taker = Taker(end, carried, handshakes, self.find_way)
         self._lent = Spare()
         self._has_way = asyncio.Event()
@@ -349,6 +340,7 @@ class Headquarters:
 
     def lend(self, way: socket.socket) -> None:
         """Take over a way for a host that will need one."""
+        self._taker.peer_ability = _abilities.get(way, 0)
         self._lent.add(way)
         self._empty_count = 0
         self._has_way.set()
@@ -359,8 +351,7 @@ class Headquarters:
         Raises:
             TimeoutError: more hosts need one than it lends.
         """
-        is_near = self._carried.start_of(self.end.number).rtt_ms <= NEAR_RTT_MS
-        async with asyncio.timeout(NEXT_WAY_WITHIN_S * is_near):
+        async with asyncio.timeout(NEXT_WAY_WITHIN_S):
             while not self._lent:
                 self._has_way.clear()
                 await self._has_way.wait()

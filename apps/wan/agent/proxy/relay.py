@@ -6,7 +6,7 @@ import socket
 import struct
 import sys
 import time
-from collections import Counter, deque
+from collections import Counter
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
@@ -22,9 +22,6 @@ BACKLOG: Final = 512
 # Five packets of a kernel that tries: a scan of empty networks must not pile up sockets for two minutes.
 SERVER_WITHIN_S: Final = 20.0
 SPARE_S: Final = 60.0
-# So many connections are kept ready: at least, and at most after a burst within the last minutes.
-READY_COUNT, MAX_READY_COUNT = 4, 64
-BURST_S, BURST_MEMORY_S = 1.0, 600.0
 CHUNK_BYTES: Final = 1 << 18
 # Bound early to a fast subflow, bytes would wait there after a failover; see agent/host.py.
 UNSENT_BYTES: Final = 131_072
@@ -324,27 +321,6 @@ async def read_exactly(source: socket.socket, size: int) -> bytes:
             raise ConnectionResetError("the other gateway closed the connection")
         data += more
     return data
-
-
-class Demand:
-    """How many connections to keep ready: as many as the largest recent burst needed."""
-
-    def __init__(self) -> None:
-        self._recent_s: deque[float] = deque(maxlen=MAX_READY_COUNT)
-        self._peak = 0, 0.0  # its size, and until when it counts
-
-    def count(self) -> None:
-        """Take note that one is needed now."""
-        self._recent_s.append(now_s := time.monotonic())
-        while self._recent_s[0] < now_s - BURST_S:
-            self._recent_s.popleft()
-        if len(self._recent_s) >= self.wanted:
-            self._peak = len(self._recent_s), now_s + BURST_MEMORY_S
-
-    @property
-    def wanted(self) -> int:
-        """The number to keep ready."""
-        return max(READY_COUNT, self._peak[0] if time.monotonic() < self._peak[1] else 0)
 
 
 class Spare:

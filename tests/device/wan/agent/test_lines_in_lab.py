@@ -1,6 +1,7 @@
 """Two unlike lines together: real agents and tunnels on emulated lines. ``bench wan`` measures the speed."""
 
 import contextlib
+import os
 import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -90,14 +91,18 @@ def test_the_proxy_keeps_short_transfers_on_the_best_link_and_bonds_long_ones(be
         client.connect((SERVER_6 if ":" in source else SERVER, BULK_PORT + 50))
 
 
-def test_a_burst_needs_no_spare_connections_and_makes_the_proxy_keep_more(bed):
+def test_a_burst_beyond_the_ready_connections_is_forwarded_by_the_kernel(bed):
+    def proxied_count():
+        with contextlib.ExitStack() as stack:
+            clients = [stack.enter_context(bed.client()) for _ in range(30)]
+            with ThreadPoolExecutor(30) as pool:
+                list(pool.map(lambda each: each.connect((SERVER, BULK_PORT)), clients))
+            return bed.run("a", f"ss -Htn state established sport {BULK_PORT}").count("\n")
+
     bonded(bed)
-    with ThreadPoolExecutor(30) as pool:
-        assert len(list(pool.map(bed.fetch_s, [2000] * 30))) == 30
-    wait_until(lambda: bed.run("a", "ss -HM state established").count("\n") > 12, "more are ready")
-    assert "-10" in bed.run(
-        "a", "ps -o ni=", *re.findall(r"pid=(\d+)", bed.run("a", "ss -Htlnp src 127.78.0.0/16"))
-    )
+    wait_until(lambda: 2 <= proxied_count() < 15, "only the first are proxied", every_s=0.5)
+    (pid, *_) = re.findall(r"pid=(\d+)", bed.run("a", "ss -Htlnp src 127.78.0.0/16"))
+    assert os.getpriority(os.PRIO_PROCESS, int(pid)) < 0
 
 
 def test_proxied_connections_are_reset_when_the_headquarters_no_longer_leads_to_the_internet(bed):
