@@ -52,7 +52,7 @@ async def connect_three_times():
 @in_namespace
 def test_a_client_is_refused_or_connected_with_its_server_and_not_held_up_beyond_the_limit():
     ip("link set lo up")
-    nft("-f", "-", text=_delay_rules([SimpleNamespace(number=7)]))
+    nft("-f", "-", text=_delay_rules([SimpleNamespace(number=7)], 4))
     asyncio.run(connect_three_times())
 
 

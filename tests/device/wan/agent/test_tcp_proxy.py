@@ -32,7 +32,8 @@ PROXIES: dict[str, dict[str, Any]] = {
         "bypass_prefixes": ["10.1.1.1/32"],
     },
 }
-SIZE = 2_000_000
+# The fibre alone carries the first second of a transfer.
+SIZE = 12_000_000
 TAKING = re.compile(r"127\.78\.0\.0:\d+ .*pid=(\d+)")
 
 
@@ -166,12 +167,12 @@ def test_a_gateway_speaks_for_the_hosts_of_its_site_only(proxied: Branch) -> Non
 def test_what_is_carried_goes_on_when_the_proxy_is_switched_off(
     proxied: Branch, threads: ThreadPoolExecutor
 ) -> None:
-    answer = threads.submit(ask, proxied, "branch-legacy", "send", PORTS[0], 10 * SIZE)
+    answer = threads.submit(ask, proxied, "branch-legacy", "send", PORTS[0], 2 * SIZE)
     wait_until(lambda: f":{PORTS[0]}" in proxied.output("gw-a", "ss -tn state established"), "it is carried")
     switch(proxied, revision=6)
     wait_until(lambda: not proxy_pid(proxied, "gw-a"), "the gateway takes nothing")
     assert not answer.done()
-    assert answer.result().startswith(f"{10 * SIZE} ")
+    assert answer.result().startswith(f"{2 * SIZE} ")
 
 
 def test_the_rules_are_repaired_while_the_last_connections_drain(proxied, threads):
