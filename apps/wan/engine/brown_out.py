@@ -90,10 +90,11 @@ class _Seen:
     loss_ratio: float = 0.0
     look: tuple[float, int] | None = None
     carried_bps: float = 0.0
+    is_full: bool = False
 
     def fold(self) -> None:
         """Let what was seen count."""
-        if self.carried_bps < CARRYING_SHARE * self.rate_bps:
+        if self.carried_bps < CARRYING_SHARE * self.rate_bps and not self.is_full:
             share = min(1.0, self.probe_count / MEMORY_PROBES)
             self.loss_ratio += self.event_count / MEMORY_PROBES - share * self.loss_ratio
             self.loss_ratio = max(0.0, self.loss_ratio)  # a late probe may be taken back after it has faded
@@ -144,6 +145,11 @@ class BrownOuts:
         elif at_s - seen.look[0] >= WEIGH_EVERY_S / 2:
             seen.carried_bps = 8 * (received_bytes - seen.look[1]) / (at_s - seen.look[0])
             seen.look = at_s, received_bytes
+
+    def look_at_line(self, link: str, carried_bps: float, rate_bps: float) -> None:
+        """Take what the line below a link brings, with break-out, and what it can bring at present."""
+        if (seen := self._seen.get(link)) is not None:
+            seen.is_full = carried_bps >= CARRYING_SHARE * rate_bps
 
     def is_due(self, now_s: float) -> bool:
         """Whether it is time for a look at all interfaces and then to weigh."""

@@ -178,6 +178,7 @@ class Detector:
         self._pauses = SharedPauses(self._links.values(), self._interval_s, config.multiplier, now_s)
         self._hearing = Hearing(now_s)
         self._brown_outs = BrownOuts(rates_bps, now_s)
+        self.look_at_line = self._brown_outs.look_at_line
         # What ``usable`` said since anything changed.
         self._chosen: dict[tuple[bool, Bulk], frozenset[str]] = {}
 

@@ -44,6 +44,7 @@ def settings_panel(pairs: Sequence[SitePair], *, can_edit: bool) -> SitePanel:
             f"SSH from providers is {'allowed' if pair.internet_allows_ssh else 'dropped'}",
             "QoS": ", ".join(pair.traffic_classes) or "off",
             "Bonding": f"TCP proxy {'on' if pair.has_tcp_proxy else 'off'}, "
+            f"proxy for IPv6 {'on' if pair.proxies_ipv6 else 'off'}, "
             f"disjoint paths {'on' if pair.has_disjoint_paths else 'off'}, "
             f"measured rates {'on' if pair.measures_rates else 'off'}, "
             f"flow spreading {'on' if pair.spreads_flows else 'off'}",

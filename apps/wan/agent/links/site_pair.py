@@ -21,7 +21,7 @@ from apps.wan.engine.hedging import Hedge, hedged_links, plan_hedges
 from apps.wan.engine.link_condition import LinkCondition
 from apps.wan.engine.map_planner import Move, Usable, plan_pair
 from apps.wan.engine.path_mtu import PathMtu
-from apps.wan.formats.link_feedback import Feedback, with_avoided
+from apps.wan.formats.link_feedback import Feedback, feedback_of, with_avoided
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 from nfvportal.agent.probe_socket import ProbeSocket
 from nfvportal.common.errors import InvalidInputError
@@ -483,6 +483,9 @@ class SitePair:
         for name in due:
             link = self._links[name]
             link.sampled_s = now_s
+            if self.spec.side == "a" and (condition := self._surface.conditions.get(name)):
+                shaped = feedback_of(self._feedback.current, link.link).shaped
+                self._detector.look_at_line(name, condition.load.down_bps, shaped.down_bps)
             interval_ms = 1000 * pace_s.get(name, self._interval_s)
             quality = self._exchange.quality(name).take(windows_s[name], interval_ms)
             state = str(states[name]["state"])

@@ -6,6 +6,7 @@ import pytest
 
 from apps.wan.agent.reservations.routes import ReservationRoutes
 from apps.wan.agent.shared.part import LinkHealth
+from apps.wan.engine.brown_out import BrownOuts
 from apps.wan.engine.link_condition import LinkCondition, Thresholds
 from apps.wan.engine.link_meter import LinkMeters
 from apps.wan.engine.reservations import Rates
@@ -146,3 +147,16 @@ def test_a_lower_rate_at_the_end_of_a_transfer_does_not_settle():
         meters.hear(ProbeHeard("dsl", now_s, now_s - delay_s, None))
         meters.step("dsl", now_s, int(2e6 * min(now_s, 3) + 4e5 * max(0, min(now_s, 3.5) - 3)), 0)
     assert (meters.rates("dsl"), meters.shaped("dsl").down_bps < 10e6) == (WHOLE, True)
+
+
+@pytest.mark.parametrize(("line_bps", "avoided"), [(3e6, NONE), (1e5, {"dsl"})])
+def test_what_a_slowed_line_loses_while_break_out_fills_it_makes_no_link_lossy(line_bps, avoided):
+    brown_outs = BrownOuts({"dsl": 20e6, "fiber": 50e6}, 0)
+    for seq in range(1, 2000):
+        brown_outs.hear("fiber", seq, 20)
+        if seq % 10:
+            brown_outs.hear("dsl", seq, 20)
+        brown_outs.look_at_line("dsl", line_bps, 3e6)
+        if seq % 100 == 0:
+            brown_outs.weigh({"dsl", "fiber"}, seq / 100)
+    assert brown_outs.avoided == avoided
