@@ -117,7 +117,7 @@ def _pair_rows(pair, bed, count):
     tunnels, direct, quic = {}, {}, {}
     for name in reversed(LINES):
         bed.alone("local", name, entered)
-        bed.wait_providers(fiber="up", lte="up")
+        bed.wait_providers(**{name: "up"})
         direct[name] = _mbps(bed, _tcp(bed))
         bed.alone("headquarters", name, entered)
         bed.wait_links()

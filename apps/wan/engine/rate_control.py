@@ -32,7 +32,7 @@ RISE_COUNT, RISE_S = 3, 0.01
 FLAT_SHARE, FLAT_S, FALLEN_SHARE = 0.25, 1.5, 0.6
 MEAN_OVER_S, BUSY_MEMORY_S = 0.4, 3.0
 # The link is variable if half of the last rates that were found differ this much from the one before.
-FOUND_COUNT, CHANGE = 8, 1.25
+FOUND_COUNT, CHANGE = 4, 1.25
 
 
 @dataclass(slots=True)

@@ -1,9 +1,14 @@
 """What the links of a site pair offer to new traffic, and the marks that lead to them."""
 
+from typing import Final
+
 from apps.wan.agent.shared.marks import carrier_mark
 from apps.wan.agent.shared.part import GatewayState
 from apps.wan.engine.link_shares import Offer
 from apps.wan.formats.pair_spec import PairSpec
+
+# Bonding may still gain from a link that loses more, but a whole flow would crawl there.
+MAX_LOSS_RATIO: Final = 0.01
 
 
 def link_marks(state: GatewayState, pair: PairSpec, version: int) -> dict[str, int]:
@@ -28,9 +33,8 @@ def offers_of(state: GatewayState, pair: PairSpec, names: list[str], *, is_loade
         link, condition = links.get(name), state.conditions.get(name)
         if link is None or condition is None:
             continue
-        if not offers or (
-            condition.state in ("up", "pausing") and not link.idle_s and name not in pair.drained
-        ):
+        is_fit = condition.state in ("up", "pausing") and condition.loss_ratio < MAX_LOSS_RATIO
+        if not offers or (is_fit and not link.idle_s and name not in pair.drained):
             rates = state.rates_of(pair, link)
             used = (
                 max(load / rate for load, rate in zip(condition.load, rates, strict=True)) if is_loaded else 0

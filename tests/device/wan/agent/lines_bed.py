@@ -161,8 +161,13 @@ class LinesBed(InternetBed):
         """Use one line, and none of the bonding features."""
 
         def edit(spec):
-            others = [each for each in LINES if each != name]
-            return self._with_ipv6(spec, rates_bps, is_backhauled=True) | {"drained": others}
+            spec = self._with_ipv6(spec, rates_bps, is_backhauled=True)
+            home = dict.fromkeys(spec["home"], name)
+            return spec | {
+                "links": [each for each in spec["links"] if each["name"] == name],
+                "home": home,
+                "map": home,
+            }
 
         self.configure(mode, adds_default_route=mode == "headquarters", edit=edit)
         self.wait_applied()

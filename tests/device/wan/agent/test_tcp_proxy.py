@@ -77,7 +77,7 @@ def links_used(branch: Branch, host: str = "branch-legacy", port: int = PORTS[0]
 def threads(whole_branch: Branch) -> Iterator[ThreadPoolExecutor]:
     """Threads to wait in, of which two wait for the servers at either site."""
     with ThreadPoolExecutor() as pool:
-        serving = [pool.submit(whole_branch.lab.exec, name, [*PLAIN, "serve"], 300.0) for name in HOSTS]
+        serving = [pool.submit(whole_branch.lab.exec, name, [*PLAIN, "serve"], 900.0) for name in HOSTS]
         for name in HOSTS:
             wait_until(
                 lambda name=name: f":{PORTS[1]}" in whole_branch.output(name, "ss -tln"),  # type: ignore[misc]

@@ -5,7 +5,8 @@ from dataclasses import replace
 import pytest
 
 from apps.wan.agent.reservations.routes import ReservationRoutes
-from apps.wan.agent.shared.part import LinkHealth
+from apps.wan.agent.shared.offers import offers_of
+from apps.wan.agent.shared.part import GatewayState, LinkHealth
 from apps.wan.engine.brown_out import BrownOuts
 from apps.wan.engine.link_condition import LinkCondition, Thresholds
 from apps.wan.engine.link_meter import LinkMeters
@@ -160,3 +161,10 @@ def test_what_a_slowed_line_loses_while_break_out_fills_it_makes_no_link_lossy(l
         if seq % 100 == 0:
             brown_outs.weigh({"dsl", "fiber"}, seq / 100)
     assert brown_outs.avoided == avoided
+
+
+@pytest.mark.parametrize(("loss_ratio", "names"), [(0.002, ["fiber", "dsl"]), (0.02, ["fiber"])])
+def test_a_link_with_loss_is_offered_to_no_whole_flow(loss_ratio, names):
+    conditions = {"fiber": LinkCondition("up"), "dsl": LinkCondition("up", loss_ratio=loss_ratio)}
+    offers = offers_of(GatewayState(conditions=conditions), PAIR, list(conditions), is_loaded=True)
+    assert [each.name for each in offers] == names
