@@ -96,7 +96,7 @@ def kernel_mptcp(bed):
 
 @contextlib.contextmanager
 def glorytun(bed, rates_bps):
-    """The gateway downloads through glorytun 0.3, which is told the lines' true mean rates."""
+    """The gateway downloads through glorytun 0.3, configured with the lines' mean rates."""
     with tempfile.NamedTemporaryFile("w") as key, contextlib.ExitStack() as stack:
         key.write(run("glorytun", "keygen"))
         key.flush()
