@@ -14,6 +14,7 @@ from typing import Any, Final
 from django.db import InterfaceError, OperationalError, transaction
 from django.db.models import Q
 from prometheus_client import Counter
+from psycopg2.errorcodes import FOREIGN_KEY_VIOLATION
 
 from nfvportal.celery import app
 from nfvportal.portal.fleet.ownership import owned_rows, sample_claims_confirm
@@ -155,8 +156,8 @@ def samples_ingest(batches: Sequence[Batch], *, can_retry: bool = False) -> None
                 continue
             except raised:
                 raise
-            except Exception:
-                logger.exception("%d batches of %s failed together, and are taken one by one", len(own), role)
+            except Exception as error:
+                _log(error, f"{len(own)} batches of {role} failed together, and are taken one by one")
         for _, device_id, columns in own:
             try:
                 with transaction.atomic() if can_retry else nullcontext():
@@ -164,9 +165,17 @@ def samples_ingest(batches: Sequence[Batch], *, can_retry: bool = False) -> None
                         app.tasks[SPECS[role].samples_task].run(device_id=device_id, columns=rows)
             except raised:
                 raise
-            except Exception:
+            except Exception as error:
                 DROPPED.inc()
-                logger.exception("samples of %s from device %d", role, device_id)
+                _log(error, f"samples of {role} from device {device_id}")
+
+
+def _log(error: Exception, words: str) -> None:
+    """Log a failure. It is no fault if a user has just deleted what the samples are about."""
+    if getattr(error.__cause__, "pgcode", "") == FOREIGN_KEY_VIOLATION:
+        logger.info("%s: an object was deleted meanwhile", words)
+    else:
+        logger.error(words, exc_info=error)
 
 
 @transaction.atomic

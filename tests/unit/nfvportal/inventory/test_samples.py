@@ -5,10 +5,12 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from django.db import connection
 
 from nfvportal.celery import app
 from nfvportal.portal.fleet import samples
 from nfvportal.portal.fleet.samples import Outlet, samples_ingest
+from nfvportal.portal.inventory.models import Interface
 from nfvportal.portal.runtime.health.heartbeats import waiting_counts
 
 COLUMNS = {"at_s": [1.0]}
@@ -92,6 +94,18 @@ def test_one_devices_trouble_is_nobody_elses(monkeypatch: pytest.MonkeyPatch) ->
     monkeypatch.setitem(app.tasks, "wan.ingest_host_samples", SimpleNamespace(run=take))
     samples_ingest([("wan.host", device_id, COLUMNS) for device_id in (0, 1, 2)])
     assert taken == [10, 5]
+
+
+@pytest.mark.django_db
+def test_samples_about_a_deleted_object_log_no_error(monkeypatch, caplog):
+    def take(device_id, **_):
+        Interface.objects.bulk_create([Interface(device_id=device_id, name="eth0")])
+        connection.check_constraints()
+
+    monkeypatch.setitem(app.tasks, "wan.ingest_host_samples", SimpleNamespace(run=take))
+    with caplog.at_level("INFO", samples.logger.name):
+        samples_ingest([("wan.host", 404, COLUMNS)], can_retry=True)
+    assert [(each.levelname, each.exc_info) for each in caplog.records] == [("INFO", None)]
 
 
 @pytest.mark.parametrize(
