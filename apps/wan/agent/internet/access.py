@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import re
+import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -10,6 +11,7 @@ from pathlib import Path
 from apps.wan.agent.internet.providers import ProviderPath, Providers, provider_tunnels
 from apps.wan.agent.internet.rules import (
     FROM_TUNNEL_MARKS,
+    REVERSED_MARK,
     TABLE,
     UNTRANSLATED_MARK,
     Networks,
@@ -26,6 +28,7 @@ from apps.wan.agent.shared.resolvers import ProviderResolvers
 from apps.wan.agent.shared.uplinks import Uplinks, look_around
 from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF
+from apps.wan.formats.lan_spec import PROVIDERS
 from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
 from nfvportal.agent.guard import Guard
@@ -49,6 +52,8 @@ logger = logging.getLogger(__name__)
 KERNEL_LACKS = re.compile(
     "Could not process rule: (No such file|Operation not supported)|Protocol not supported"
 )
+# How long a server may go on sending through the headquarters after its host has stopped.
+LATE_PACKETS_S = 180.0
 
 
 class InternetAccess:
@@ -67,6 +72,7 @@ class InternetAccess:
         self._marks: set[int] = set()
         self._installing = asyncio.Lock()
         self._is_removed = self._is_backhauled = False
+        self._late_until_s = 0.0
 
     async def reconcile(
         self, pairs: Collection[PairSpec], uplinks: Uplinks, *, is_active: bool = True
@@ -94,16 +100,25 @@ class InternetAccess:
         await self._watch_providers(branch if is_active else [], configured, uplinks)
         state.internet_mode, state.provider_dns = policy.mode if policy else "", self.providers.dns
         networks = await asyncio.to_thread(_networks, pairs, branch, backhauled, uplinks) if managed else None
-        networks = networks and replace(networks, shared=state.shared_uplinks)
+        is_backhauled = bool(policy and policy.uses(HEADQUARTERS))
+        if self._is_backhauled:
+            self._late_until_s = time.monotonic() + LATE_PACKETS_S
+        networks = networks and replace(
+            networks,
+            shared=state.shared_uplinks,
+            forwards=[each for each in state.settings.lan.forwards if each.via != PROVIDERS],
+            has_left_headquarters=not is_backhauled and time.monotonic() < self._late_until_s,
+        )
         self._branch = (policy, networks) if policy and networks else None
         steered = [with_avoided(pair, state.feedback.get(pair.number, {})) for pair in branch[:1]]
         self._classes = [each for pair in steered for each in pair.classes]
         self._hub_rules = headquarters_rules(backhauled, networks) if backhauled and networks else ""
         await self._install()
         state.name_sets = name_sets(policy) if policy else {}
-        was_backhauled, self._is_backhauled = self._is_backhauled, bool(policy and policy.uses(HEADQUARTERS))
-        if was_backhauled and not self._is_backhauled:  # they have no NAT, and it cannot be added
-            await asyncio.to_thread(delete_connections, HEADQUARTERS_MARK)
+        if self._is_backhauled and not is_backhauled:  # they have no NAT, and it cannot be added
+            for mark in (HEADQUARTERS_MARK, REVERSED_MARK):
+                await asyncio.to_thread(delete_connections, mark)
+        self._is_backhauled = is_backhauled
         closed, table = "", self._guard.table
         if networks:
             closed += branch_guard(table, configured.without_headquarters(), networks) if configured else ""

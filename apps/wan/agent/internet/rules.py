@@ -4,6 +4,9 @@ The first packet of a connection selects its exit, which the conntrack mark stor
 usable is classified again. It then leaves by another interface, and for a masqueraded connection the kernel responds by
 deleting the conntrack entry (``nf_nat_oif_changed``), so that the next packet gets the new provider's address.
 An inbound connection gets the mark of the provider or tunnel that it came by, and only its replies are steered.
+
+If a connection through the headquarters has lost its conntrack entry and its server speaks next, it looks inbound: it
+is *reversed*, and its host's packets get no NAT. None may outlive the use of the headquarters, or arise just after it.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -13,6 +16,7 @@ from typing import Final
 from apps.wan.agent.shared.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS
 from apps.wan.agent.shared.nft import interface_set, matches_of, prefix_set
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
+from apps.wan.formats.lan_spec import PROTOCOLS, Forward
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec, QueuedClass
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set, quoted
 from nfvportal.datapath.linux.numbers import (
@@ -32,6 +36,7 @@ TABLE: Final = "nfvportal_wan_internet"
 UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
 # Of connections from the Internet that came through the first headquarters, and through the others.
 FROM_TUNNEL_MARKS: Final = (INTERNET_CONNECTIONS[3], *INTERNET_CONNECTIONS[16:32])
+REVERSED_MARK: Final = INTERNET_CONNECTIONS[5]
 # Balancing sorts hosts by the last bits of their addresses.
 HOST_GROUPS: Final = 32
 # The resolver adds the addresses of a class's DNS names here before it answers. Soon after, the rules list them.
@@ -65,6 +70,8 @@ class Networks:
         tunnel_ports: UDP ports on which tunnels listen.
         returns: mark -> the links of a site pair, for replies that no default route leads back to it.
         shared: uplink -> the address that moves to the standby. Masquerading would not select it.
+        forwards: the port forwards at the headquarters.
+        has_left_headquarters: whether servers may still send through it, for connections that no longer go there.
     """
 
     uplinks: Mapping[str, int]
@@ -74,6 +81,8 @@ class Networks:
     tunnel_ports: frozenset[int]
     returns: Mapping[int, frozenset[str]] = field(default_factory=dict)
     shared: Mapping[str, str] = field(default_factory=dict)
+    forwards: Sequence[Forward] = ()
+    has_left_headquarters: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,6 +253,9 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
         OFF: _reject(4, "Internet access is off"),
     }
     links = quoted(networks.links)  # nft 1.0 takes no named set after fib
+    can_reverse = policy.uses(HEADQUARTERS) or networks.has_left_headquarters
+    if can_reverse:
+        yield _reversed(policy, networks)
     yield chain(
         "steer",
         INTERNET_STEERING,
@@ -256,6 +268,8 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
             f"ip daddr @internal iifname {quoted(own)} ip saddr != @internal ct mark 0 ct mark set {mark:#x}"
             for mark, own in networks.returns.items()
         ),
+        f"ct state new iifname {links} ip saddr != @internal ip saddr != @private jump reversed"
+        * can_reverse,
         "ip daddr @internal accept",
         f"meta mark {HAIRPIN_MARK:#x} accept",
         *(f"ct mark {mark:#x} meta mark set {mark:#x} accept" for mark in marks),
@@ -274,6 +288,23 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
         "redirected",
         AFTER_DNAT,
         f"meta mark {PROVIDER_MARKS} ct direction original ct status dnat ip daddr @internal meta mark set 0",
+    )
+
+
+def _reversed(policy: InternetPolicy, networks: Networks) -> str:
+    """Return the chain for first packets that a tunnel brings from the Internet."""
+    return chain(
+        "reversed",
+        "",
+        "tcp flags & (syn | ack) == syn return",
+        *(
+            f"ip daddr {each.target} meta l4proto {listed(PROTOCOLS[each.protocol])} "
+            f"th dport {each.target_ports} return"
+            for each in networks.forwards
+        ),
+        f"ct mark 0 ct mark set {REVERSED_MARK:#x}"
+        if policy.uses(HEADQUARTERS)
+        else 'drop comment "this site no longer uses the headquarters for Internet access"',
     )
 
 

@@ -1,11 +1,15 @@
 """Internet access with real agents, tunnels and packets."""
 
 import re
+import select
+import sys
 from collections.abc import Iterator
 
 import pytest
 
 from apps.wan.agent.internet.rules import TABLE
+from apps.wan.agent.shared.marks import HEADQUARTERS_MARK
+from nfvportal.datapath.linux.netfilter import delete_connections
 from tests.device.wan.agent.internet_bed import (
     BACKUP_PORT,
     FIBER,
@@ -181,3 +185,23 @@ def test_open_flow_follows_mode_changes_and_a_flushed_ruleset(bed: InternetBed) 
         bed.wait_providers()
         wait_until(lambda: not datagram_source(client, server), "the flow is blocked")
         assert not bed.source_seen()
+
+
+@pytest.mark.parametrize("is_reversed_before", [False, True])
+def test_a_flow_leaves_the_headquarters_although_its_server_speaks_first(bed, is_reversed_before):
+    def server_speaks():
+        server.sendto(b"x", (HEADQUARTERS, client.getsockname()[1]))
+        return bool(select.select([client], [], [], 0.3)[0] and client.recv(8))
+
+    bed.configure("headquarters", adds_default_route=True)
+    bed.wait_applied()
+    with bed.open("host") as client, bed.open("net", address=SERVER) as server:
+        wait_until(lambda: datagram_source(client, server) == HEADQUARTERS, "the flow uses the headquarters")
+        if is_reversed_before:
+            forget = f"from {delete_connections.__module__} import *; delete_connections({HEADQUARTERS_MARK})"
+            bed.run("a", f"{sys.executable} -c", forget)
+        wait_until(server_speaks, "the server is heard")
+        bed.configure("local")  # this bed's headquarters keeps its NAT
+        wait_until(lambda: bed.source_seen() in (FIBER, LTE), "new connections break out")
+        server_speaks()
+        wait_until(lambda: datagram_source(client, server) in (FIBER, LTE), "so does the flow")
