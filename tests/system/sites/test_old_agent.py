@@ -12,6 +12,7 @@ from functools import partial
 
 import pytest
 
+from apps.wan.selectors.bonding import BONDING_FIELDS
 from nfvportal import __version__
 from nfvportal.datapath.plane.jit.directory import cache_directory
 from tests import CHECKOUT
@@ -125,7 +126,7 @@ def test_a_proxied_transfer_and_a_chain_survive_an_update_and_its_rollback(bed, 
     archive = old["cwd"] / "agent.zip"
     previous = archive.read_bytes()
     bed.serve("hq-host", "mirror")
-    operator.change_pair("b2-hq", has_tcp_proxy=True)
+    operator.change_pair("b2-hq", has_tcp_proxy=True, **dict.fromkeys(BONDING_FIELDS, True))
     start = bed.stop_agent(GATEWAY, signal.SIGINT)
     start(**old)
     try:
