@@ -124,6 +124,8 @@ CLASS_STEERING: Final = _hook("QoS steering", "prerouting", -149)
 PORT_FORWARDING: Final = _hook("Port forwards", "prerouting", -97, "nat")
 DNS_REDIRECTION: Final = _hook("Internet access: replace a failed resolver", "prerouting", -96, "nat")
 AFTER_DNAT: Final = _hook("Internet access: connections redirected into the site", "prerouting", -95)
+RESERVATION_AFTER_NAT: Final = _hook("Reservations: classify downloads from the Internet", "prerouting", -94)
+CLASS_STEERING_AFTER_NAT: Final = _hook("QoS steering towards branches", "prerouting", -93)
 SUBFLOW_STEERING: Final = _hook("Disjoint paths", "prerouting", -90)
 FLOW_SPREADING: Final = _hook("Flow spreading", "prerouting", -89)
 

@@ -17,8 +17,14 @@ from apps.wan.agent.shared.nft import matches_of
 from apps.wan.engine.addresses import EVERYWHERE, version_of
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.datapath.linux.netlink import Route, Rule
-from nfvportal.datapath.linux.nftables import FAMILIES, NftTable
-from nfvportal.datapath.linux.numbers import CLASS_STEERING, DETOUR_RULE, SITE_TABLES, STEERING_PROTOCOL
+from nfvportal.datapath.linux.nftables import FAMILIES, NftTable, chain
+from nfvportal.datapath.linux.numbers import (
+    CLASS_STEERING,
+    CLASS_STEERING_AFTER_NAT,
+    DETOUR_RULE,
+    SITE_TABLES,
+    STEERING_PROTOCOL,
+)
 from nfvportal.datapath.linux.policy_routes import LEAST_MTU_6, PolicyRoutes
 
 TABLE: Final = "nfvportal_wan_ways"
@@ -127,8 +133,11 @@ def _marking(ways: Ways, version: int) -> Iterator[str]:
         yield from chains
         moved = {index for each in found.values() for index in each}
         places += [(end, f"{pair.subnets[index]} : jump sort_{pair.number}") for index in sorted(moved)]
-    yield f"chain arrive {{\n{CLASS_STEERING}"
-    for end in ("saddr", "daddr"):
+    # A download from the Internet has its host's address only after NAT.
+    for name, end, hook in (
+        ("arrive", "saddr", CLASS_STEERING),
+        ("to_branches", "daddr", CLASS_STEERING_AFTER_NAT),
+    ):
         if own := ", ".join(place for where, place in places if where == end):
-            yield f"meta mark 0 {family} {end} vmap {{ {own} }}"
-    yield "}\n}"
+            yield chain(name, hook, f"meta mark 0 {family} {end} vmap {{ {own} }}")
+    yield "}"

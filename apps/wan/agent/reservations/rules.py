@@ -12,6 +12,7 @@ from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.datapath.linux.icmp import HAS_MAGIC
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, quoted
 from nfvportal.datapath.linux.numbers import (
+    RESERVATION_AFTER_NAT,
     RESERVATION_MARKING,
     RESERVATION_PROBES,
     RESERVATION_QUEUEING,
@@ -55,6 +56,8 @@ def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
             jumps.append(f"{family} saddr {_set(own)} {family} daddr {_set(remote)} {jump}")
     if branches:
         jumps.append(f"{family} daddr vmap {_set(map(' : '.join, branches.items()))}")
+        if version == 4 and any(pair.side == "b" and pair.internet for pair in pairs):
+            yield chain("translated", RESERVATION_AFTER_NAT, f"meta mark 0 ct status snat {jumps[-1]}")
     yield chain("arrive", RESERVATION_MARKING, f"meta mark {HAIRPIN_MARK:#x} accept", *jumps)
     encrypted = (each for pair in pairs for each in pair.reservations if each.requires_encryption)
     if any(match.has_ports and match.protocol != "tcp" for each in encrypted for match in each.matches):

@@ -31,6 +31,8 @@ from tests.unit.wan.agent.specs import CLASSES, PROXY
 
 SERVER, UNREACHABLE, PRIVATE_SERVER = "192.0.2.6", "192.0.2.99", "10.99.0.1"
 FIBER, LTE, HOST = "192.168.1.2", "192.168.2.2", "10.1.1.10"
+RESOLVER = "192.0.2.53"  # the gateways' own name server
+WITH_RESOLVER = f'echo nameserver {RESOLVER} >"$0.conf" && mount --bind "$0.conf" /etc/resolv.conf && '
 PORT, VOICE_PORT, BACKUP_PORT = 8000, 5060, 873
 WIRES = (
     (("host", "eth0", HOST), ("a", "lan0", "10.1.1.1")),
@@ -52,6 +54,7 @@ SETUP = {
     "net": [
         f"ip address add {SERVER} dev lo",
         f"ip address add {PRIVATE_SERVER} dev lo",
+        f"ip address add {RESOLVER} dev lo",
         f"ip route add 10.1.0.0/16 via {FIBER}",  # so that a leak would get a reply
         "sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.hq.rp_filter=0",
     ],
@@ -227,7 +230,7 @@ class InternetBed:
             self.namespace(side),
             "sh",
             "-c",
-            WITH_OWN_SOCKETS,
+            WITH_RESOLVER + WITH_OWN_SOCKETS,
             f"{self._folder}/sockets-{side}",
         ]
         options = (

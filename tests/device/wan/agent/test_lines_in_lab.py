@@ -8,9 +8,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.device.wan.agent.internet_bed import FIBER, HEADQUARTERS, HOST, LTE, SERVER
+from tests.device.wan.agent.internet_bed import BACKUP_PORT, FIBER, HEADQUARTERS, HOST, LTE, RESOLVER, SERVER
 from tests.device.wan.agent.internet_probes import needs_root_and_wireguard
 from tests.device.wan.agent.lines_bed import BULK_PORT, HOST_6, HOSTS, LAN_6, QOS, SERVER_6, line, lines_bed
+from tests.device.wan.agent.reserved_load import reservation
 from tests.support.lan_clients import name_server, resolve
 from tests.support.waiting import wait_until
 
@@ -129,19 +130,30 @@ def test_shapers_at_both_ends_follow_a_line_that_slows_down(bed):
         wait_until(lambda: shaper_mbps() > 9, "it follows the recovery")
 
 
+def test_a_guarantee_leaves_a_line_that_no_longer_holds_it(bed):
+    reserved = [reservation(1, 4, ["fiber", "lte"], queue_ms=200), reservation(2, 2, ["lte"], queue_ms=400)]
+    bonded(bed, more={"reservations": reserved, "spreads_flows": False})
+    wait_until(lambda: links_of_flows(bed, 1, port=7001) == ["fiber"], "it has its first link")
+    assert links_of_flows(bed, 1, port=7002) == ["lte"]
+    with bed.downloading([bed.client()]):
+        bed.impair("fiber", "rate", 3e6)
+        wait_until(
+            lambda: {row["link"] for row in bed.samples("granted_bps")[-2:]} == {"lte"}, "the branch moves it"
+        )
+    wait_until(lambda: links_of_flows(bed, 1, port=7001) == ["lte"], "so does the headquarters")
+
+
 def test_a_class_leaves_a_link_beyond_its_threshold_without_the_portal(bed):
     bonded(bed, more={"classes": [QOS[0] | {"max_rtt_ms": 100}, QOS[1]], "measures_rates": False})
     for delay_ms in range(20, 80, 10):  # a sudden step would be a stall
         bed.impair("fiber", "delay", delay_ms)
         bed.fetch_s(1)
-    wait_until(
-        lambda: "nfvportal_wan_ways" in bed.run("b", "nft list tables"), "the headquarters steers the class"
-    )
+    wait_until(lambda: links_of_flows(bed, 1, port=5060) == ["lte"], "the headquarters steers the class")
     wait_until(lambda: "nfvportal_wan_ways" in bed.run("a", "nft list tables"), "so does the branch")
 
 
-def public_addresses(bed, hosts=HOSTS):
-    with bed.open("net", socket.SOCK_STREAM) as listener:
+def public_addresses(bed, hosts=HOSTS, port=0):
+    with bed.open("net", socket.SOCK_STREAM, port) as listener:
         listener.listen()
         found = []
         for host in hosts:
@@ -153,10 +165,25 @@ def public_addresses(bed, hosts=HOSTS):
         return found
 
 
-def test_break_out_balances_hosts_and_leaves_a_lossy_provider(bed):
-    bed.bond("local")
+def balanced(bed, **options):
+    bed.bond("local", **options)
     wait_until(lambda: 7 <= public_addresses(bed).count(LTE) <= 11, "the hosts are distributed by bandwidth")
-    assert public_addresses(bed) == public_addresses(bed)
+
+
+def test_balancing_leaves_name_servers_and_last_resorts_to_their_providers(bed):
+    backup = {"name": "backup", "match": [f"tcp:{BACKUP_PORT}"], "share": 0.2, "avoids": ["lte"]}
+    balanced(bed, more={"classes": [backup, QOS[1]]})
+    assert set(public_addresses(bed, port=BACKUP_PORT)) == {FIBER}
+    with name_server(bed.open("net", port=53, address=RESOLVER)):
+        assert {resolve(bed.open("host", address=each), RESOLVER, "www.example") for each in HOSTS} == {FIBER}
+
+
+def test_balanced_hosts_leave_a_lossy_provider_but_not_a_lossy_headquarters(bed):
+    balanced(bed)
+    before = public_addresses(bed)
+    with bed.cut("hq", "udp dport 40001 numgen random mod 100 lt 15"):
+        wait_until(lambda: bed.link_states()["fiber"] == "lossy", "the tunnel loses probes")
+        assert public_addresses(bed) == before
     bed.impair("fiber", "loss", 0.08)
     wait_until(
         lambda: any(row.get("impairment") == "lossy" for row in bed.state()["providers"]), "it is found"
