@@ -1,6 +1,7 @@
 """Which links get new flows, or hosts, in what proportion. A far worse link gets none while a better one has room."""
 
 from collections.abc import Mapping, Sequence
+from math import inf
 from typing import Final, NamedTuple, TypeVar
 
 K = TypeVar("K")
@@ -62,9 +63,11 @@ def transfer_start(offers: Sequence[Offer]) -> tuple[str, float]:
     Args:
         offers: first the usual link.
 
-    >>> name, after_s = transfer_start([Offer("fibre", 30e6, 20), Offer("lte", 5e6, 150)])
+    >>> name, after_s = transfer_start([Offer("fibre", 30e6, 20), Offer("lte", 10e6, 150)])
     >>> name, round(after_s, 1)
-    ('fibre', 2.2)
+    ('fibre', 1.6)
+    >>> transfer_start([Offer("fibre", 30e6, 20), Offer("lte", 5e6, 150)])
+    ('fibre', inf)
     """
 
     def duration_s(each: Offer, bits: float, round_trips: int) -> float:
@@ -77,7 +80,11 @@ def transfer_start(offers: Sequence[Offer]) -> tuple[str, float]:
         ),
     )
     lag_s = max(duration_s(each, TURN_BITS, 1) for each in offers) - duration_s(best, TURN_BITS, 1)
-    return best.name, PATIENCE * lag_s
+    added_bps = sum(each.rate_bps for each in offers if each is not best)
+    # Small and slow links stall a transfer for longer than they save.
+    extra_ms = max(each.rtt_ms for each in offers) - best.rtt_ms
+    is_harmful = added_bps < FLOW_SHARE * best.rate_bps and extra_ms > EXTRA_RTT_MS
+    return best.name, inf if is_harmful else PATIENCE * lag_s
 
 
 def interleaved(weights: Mapping[K, float], count: int) -> list[K]:

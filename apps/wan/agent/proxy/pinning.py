@@ -8,11 +8,14 @@ import contextlib
 import socket
 import time
 from collections.abc import Callable
+from math import inf
 from typing import Final, NamedTuple
 
 # A pause of this length ends a transfer, so the next response on a kept connection starts on one link again.
 PAUSE_S: Final = 1.0
 LEAST_BYTES: Final = 128 << 10
+# The advice never to bond holds this long after it has changed: a full link looks worse for moments.
+HOLD_S: Final = 10.0
 
 
 class Start(NamedTuple):
@@ -20,7 +23,7 @@ class Start(NamedTuple):
 
     Args:
         mark: of the best link; 0 uses all links at once.
-        bond_after_s: from then on, a transfer uses all links.
+        bond_after_s: from then on, a transfer uses all links. It may be infinite.
     """
 
     mark: int = 0
@@ -43,12 +46,14 @@ class Pin:
             self._begin(now_s)
         self._active_s = now_s
         self._size_bytes += size_bytes
-        if self._mark and self._size_bytes >= LEAST_BYTES and now_s >= self._bond_s:
+        if self._mark and self._start() == (self._mark, inf):
+            self._bond_s = now_s + HOLD_S
+        elif self._mark and self._size_bytes >= LEAST_BYTES and now_s >= self._bond_s:
             self._set(0)
 
     def _begin(self, now_s: float) -> None:
         start = self._start()
-        self._active_s, self._bond_s, self._size_bytes = now_s, now_s + start.bond_after_s, 0
+        self._active_s, self._bond_s, self._size_bytes = now_s, now_s + min(start.bond_after_s, HOLD_S), 0
         self._set(start.mark)
 
     def _set(self, mark: int) -> None:
