@@ -5,6 +5,8 @@ import struct
 from ipaddress import ip_address
 from typing import Final
 
+from nfvportal.common.domain_names import ascii_name
+
 DNS_PORT: Final = 53
 # IP version -> type of record.
 RECORD_TYPES: Final = {4: 1, 6: 28}
@@ -14,7 +16,7 @@ _RECORD: Final = struct.Struct("!H6xH")
 
 def address_query(name: str, version: int) -> bytes:
     """Return a query with a random ID."""
-    labels = b"".join(bytes([len(label)]) + label for label in name.rstrip(".").encode("idna").split(b"."))
+    labels = b"".join(bytes([len(label)]) + label for label in ascii_name(name.rstrip(".")).split(b"."))
     header = secrets.token_bytes(2) + struct.pack("!HH6x", 0x0100, 1)
     return header + labels + struct.pack("!xHH", RECORD_TYPES[version], 1)
 

@@ -13,6 +13,7 @@ from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.nfs.web_requests import Phase, Target, host_name, normal_path, scan
 from apps.chains.engine.packets.packet import Packet
 from apps.chains.engine.packets.protocols import TCP, UDP
+from nfvportal.common.domain_names import ascii_name
 
 BLOCKED_MAX: Final = 65_536
 FLOWS_MAX: Final = 16_384
@@ -24,8 +25,14 @@ _REPEATS_MAX: Final = 3
 _WINDOW_MAX: Final = 1 << 26
 _SYN: Final = 0x02
 _QUIC_INITIAL_BYTES: Final = 1200
-# Versions 1 and 2 (RFC 9000, RFC 9369), and the start of the drafts'.
-_QUIC_VERSIONS: Final = (b"\0\0\0\1", bytes.fromhex("6b3343cf"), b"\xff\0\0")
+_QUIC_PORT, _QUIC_LONG_HEADER = 443, 0xC0
+# The starts of versions 1 and 2 (RFC 9000, RFC 9369), of their drafts, and of Meta's, Microsoft's and Google's.
+_QUIC_VERSIONS: Final = tuple(
+    map(
+        bytes.fromhex,
+        ("00000001", "6b3343cf", "ff0000", "709a50c4", "faceb0", "abcd00", "513034", "513035", "543035"),
+    )
+)
 
 
 class _Stream(NamedTuple):
@@ -69,7 +76,7 @@ class UrlFilter(FlowFunction):
         host, _, path = (rest if scheme.lower() in ("http", "https") else item.strip()).partition("/")
         host = host.removeprefix("*").removeprefix(".")
         try:
-            name = host_name(host.encode("idna"))
+            name = host_name(ascii_name(host))
         except UnicodeError:  # it matches no valid name either
             name = host.lower()
         if path:
@@ -151,7 +158,13 @@ class UrlFilter(FlowFunction):
 
 
 def _is_quic_initial(packet: Packet) -> bool:
-    """Whether a datagram can open a QUIC connection, on any port. Browsers then use TCP."""
+    """Whether a datagram can open a QUIC connection. Browsers then use TCP.
+
+    On other ports than that of HTTPS only known versions count: the first bits alone also match other protocols.
+    """
     start = bytes(packet.data[packet.payload : packet.payload + 5])
     is_long = not packet.is_later_fragment and packet.end - packet.payload >= _QUIC_INITIAL_BYTES
-    return is_long and start[0] & 0x80 != 0 and start[1:].startswith(_QUIC_VERSIONS)
+    if not is_long or not start[0] & 0x80:
+        return False
+    is_to_https = packet.get(Field.DST_PORT) == _QUIC_PORT
+    return start[1:].startswith(_QUIC_VERSIONS) or (is_to_https and start[0] >= _QUIC_LONG_HEADER)

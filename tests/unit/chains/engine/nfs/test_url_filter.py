@@ -3,6 +3,7 @@
 import struct
 from itertools import pairwise
 
+import idna
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -158,3 +159,26 @@ def test_quic_is_blocked_on_request(blocks_quic):
     payloads = b"\xc3\0\0\0\1".ljust(1200), b"\x80\x60\0\1".ljust(1200), b"\xc3\0\0\0\1"
     results = [nf.process(packet("10.0.0.1", "192.0.2.1", 5, 8443, one, UDP), 0) for one in payloads]
     assert results == [not blocks_quic, True, True]
+
+
+@pytest.mark.parametrize(
+    ("start", "port", "is_passing"),
+    [
+        ("c0faceb002", 8443, False),
+        ("c051303436", 8443, False),
+        ("c012345678", 443, False),
+        ("c012345678", 8443, True),
+        ("8060000100", 443, True),  # RTP
+        ("4000049c00", 443, True),  # TURN
+    ],
+)
+def test_quic_of_other_versions(start, port, is_passing):
+    datagram = packet("10.0.0.1", "192.0.2.1", 5, port, bytes.fromhex(start).ljust(1200), UDP)
+    assert UrlFilter({"blocks_quic": True}).process(datagram, 0) == is_passing
+
+
+@pytest.mark.parametrize("name", ["straße.example", "STRAẞE.example", "βόλος.example", "Bücher\u3002example"])
+def test_international_names_are_spelled_as_clients_do(name):
+    nf = UrlFilter({"blocked": [name]})
+    assert nf.is_refused(idna.encode(name, uts46=True).decode(), "/")
+    assert not nf.is_refused("strasse.example", "/")
