@@ -125,6 +125,9 @@ def test_tshark_reads_the_bytes_of_both_directions_from_ipfix(tmp_path):
             return records_in(messages, tmp_path / "ipfix.pcap") == wanted
 
         wait_until(has_all, "the records are complete")
+        for field, value in (("inputint", "1"), ("outputint", "2"), ("sampling_interval", "1")):
+            command = ["tshark", "-nr", tmp_path / "ipfix.pcap", "-Tfields", f"-ecflow.{field}"]
+            assert set(subprocess.check_output(command, text=True).replace(",", " ").split()) == {value}
 
 
 def records_in(messages, path):
