@@ -166,13 +166,25 @@ def find_connection(journal: int, table: int, key: int, at_us: int, flags: int) 
 
 
 @compiled
+def expire(journal: int, table: int, at_us: int) -> int:
+    """Remove some expired connections; return whether none is left."""
+    is_done = 1
+    for place in range(table + ConnectionTable.transitory, table + ConnectionTable.hosts, 8):
+        for count in range(EXPIRED_AT_ONCE + 1):
+            oldest = load64(load64(place) + OLDEST)
+            if not oldest or not _is_expired(oldest, at_us):
+                break
+            if count == EXPIRED_AT_ONCE:
+                is_done = 0
+            else:
+                remove_connection(journal, table, oldest)
+    return is_done
+
+
+@compiled
 def make_room(journal: int, table: int, key: int, at_us: int) -> int:
     """Return whether a flow may begin a connection."""
-    for place in range(table + ConnectionTable.transitory, table + ConnectionTable.hosts, 8):
-        for _ in range(EXPIRED_AT_ONCE):
-            oldest = load64(load64(place) + OLDEST)
-            if oldest and _is_expired(oldest, at_us):
-                remove_connection(journal, table, oldest)
+    expire(journal, table, at_us)
     if not _has_share(table, key):
         return 0
     transitory = load64(table + ConnectionTable.transitory)

@@ -5,6 +5,7 @@ from apps.chains.agent.fast.connections import (
     ConnectionTable,
     Owner,
     add_connection,
+    expire,
     find_connection,
     find_owner,
     make_room,
@@ -16,10 +17,20 @@ from apps.chains.agent.fast.connections import (
 from apps.chains.engine.nfs.connections import ANSWERED
 from apps.chains.engine.nfs.nat import EVICTIONS_MAX, PORT_STRIDE, PORT_TRIES
 from nfvportal.datapath.plane.flow_table import KEY_BYTES, OLDEST, VALUE, flow_add, flow_find, key_crc
-from nfvportal.datapath.plane.headers import ASKED, PROTO, tcp_flags, write_address, write_port
+from nfvportal.datapath.plane.headers import ASKED, ICMP, PROTO, tcp_flags, write_address, write_port
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.journal import put64
-from nfvportal.datapath.plane.memory import load8, load16, load32, load64, net16, net32, store64
+from nfvportal.datapath.plane.memory import (
+    load8,
+    load16,
+    load32,
+    load64,
+    net16,
+    net32,
+    store32,
+    store64,
+    store_net16,
+)
 from nfvportal.datapath.plane.records import Record, room, word
 
 
@@ -82,6 +93,26 @@ def _map(journal: int, table: int, nat: int, endpoint: int) -> int:
 
 
 @compiled
+def translate_inbound(journal: int, table: int, frame: int, seen: int, at_us: int) -> None:
+    """Translate a packet to the public address, if its port is mapped."""
+    is_current, key = expire(journal, table, at_us), seen + ASKED
+    owner = find_owner(table, net16(seen + 10))
+    endpoint = owner + Owner.endpoint
+    if not owner or load8(endpoint + 6) != load64(seen + PROTO):
+        return
+    store64(key, load32(endpoint) | load32(seen) << 32)
+    store64(key + 8, load16(endpoint + 4) | load16(seen + 8) << 16 | load64(seen + PROTO) << 32)
+    for at in range(16, KEY_BYTES, 8):
+        store64(key + at, load64(seen + at))
+    connection = find_connection(journal, table, key, at_us, 0)
+    if connection:
+        track(journal, table, connection, at_us, tcp_flags(frame, seen), 1)
+    if connection or is_current:
+        write_address(journal, frame, seen, 1, endpoint)
+        write_port(journal, frame, seen, 1, net16(endpoint + 4))
+
+
+@compiled
 def translate_outbound(journal: int, table: int, nat: int, frame: int, seen: int, at_us: int) -> int:
     """Translate a packet from inside; return whether it goes on."""
     flags = tcp_flags(frame, seen)
@@ -102,24 +133,8 @@ def translate_outbound(journal: int, table: int, nat: int, frame: int, seen: int
     connection = track(journal, table, connection, at_us, flags, 0)
     write_address(journal, frame, seen, 0, nat + NatRecord.public)
     write_port(journal, frame, seen, 0, load64(connection + Connection.data))
+    if load32(seen + 4) == load32(nat + NatRecord.public) and load64(seen + PROTO) != ICMP:
+        store32(seen, load32(nat + NatRecord.public))
+        store_net16(seen + 8, load64(connection + Connection.data))
+        translate_inbound(journal, table, frame, seen, at_us)
     return 1
-
-
-@compiled
-def translate_inbound(journal: int, table: int, frame: int, seen: int, at_us: int) -> None:
-    """Translate a packet to the public address, if its port is mapped."""
-    port, key = net16(seen + 10), seen + ASKED
-    owner = find_owner(table, port)
-    endpoint = owner + Owner.endpoint
-    if not owner or load8(endpoint + 6) != load64(seen + PROTO):
-        return
-    store64(key, load32(endpoint) | load32(seen) << 32)
-    store64(key + 8, load16(endpoint + 4) | load16(seen + 8) << 16 | load64(seen + PROTO) << 32)
-    for at in range(16, KEY_BYTES, 8):
-        store64(key + at, load64(seen + at))
-    connection = find_connection(journal, table, key, at_us, 0)
-    if connection:
-        track(journal, table, connection, at_us, tcp_flags(frame, seen), 1)
-    if connection or find_owner(table, port):
-        write_address(journal, frame, seen, 1, endpoint)
-        write_port(journal, frame, seen, 1, net16(endpoint + 4))

@@ -128,13 +128,23 @@ class ConnectionFunction(FlowFunction):
             return None
         return found
 
+    def expire(self, at_us: int) -> bool:
+        """Remove some expired connections; return whether none is left."""
+        is_done = True
+        for table in (self.transitory, self.tcp, self.udp):
+            for count in range(EXPIRED_AT_ONCE + 1):
+                oldest = self.oldest_of(table)
+                if not oldest or at_us - oldest.seen_us <= timeout_us(oldest.state, oldest.key[-1]):
+                    break
+                if count == EXPIRED_AT_ONCE:
+                    is_done = False
+                else:
+                    self.remove(oldest)
+        return is_done
+
     def make_room(self, key: bytes, at_us: int) -> bool:
         """Return whether a flow may begin a connection; if so, there is room for it."""
-        for table in (self.transitory, self.tcp, self.udp):
-            for _ in range(EXPIRED_AT_ONCE):
-                oldest = self.oldest_of(table)
-                if oldest and at_us - oldest.seen_us > timeout_us(oldest.state, oldest.key[-1]):
-                    self.remove(oldest)
+        self.expire(at_us)
         if not self._has_share(key):
             return False
         is_full = len(self.transitory) + self.established_count >= self.limit

@@ -2,6 +2,7 @@
 
 A mapping belongs to an inside address, port and protocol, whatever the destination (RFC 4787 REQ-1), and ends with the
 last of its ``connections``. Only packets from inside open a connection. Ports keep neither parity nor range.
+A packet from inside to a public port is translated twice (hairpinning, REQ-9), and the next router sends it back.
 
 Later fragments follow their first. ICMP errors are translated as packets of the connection that they are about, with
 the headers that they quote (RFC 5508), see ``frame``. From inside, a fragment without its first, an error about no
@@ -93,9 +94,9 @@ class Nat(ConnectionFunction):
             packet.set(Field.IP_SRC, self._public_value)
             packet.set(Field.SRC_PORT, port)
             self.counters["outbound"] += 1
-        elif key[4:8] == self.public and has_ports and (owner := self._inbound(packet, key, at_us)):
-            packet.set(Field.IP_DST, int.from_bytes(owner[:4]))
-            packet.set(Field.DST_PORT, int.from_bytes(owner[4:6]))
+            if key[4:8] == self.public and key[12] != ICMP:
+                self._translate_inbound(packet, self.public + key[4:8] + port.to_bytes(2) + key[10:], at_us)
+        elif key[4:8] == self.public and has_ports and self._translate_inbound(packet, key, at_us):
             self.counters["inbound"] += 1
         else:
             self.counters["other"] += 1
@@ -116,15 +117,20 @@ class Nat(ConnectionFunction):
         self.track(connection, at_us, packet.tcp_flags, is_reply=False)
         return connection.number
 
-    def _inbound(self, packet: Packet, key: bytes, at_us: int) -> bytes:
-        """Return the owner of a packet's destination port; empty if it has none."""
+    def _translate_inbound(self, packet: Packet, key: bytes, at_us: int) -> bool:
+        """Address a packet to the owner of its destination port; return whether that has one."""
+        is_current = self.expire(at_us)
         owner = (self.owners.get(key[10:12]) or b"")[:7]
         if owner[6:] != key[12:]:
-            return b""
+            return False
         connection = self.find(owner[:4] + key[:4] + owner[4:6] + key[8:10] + key[12:], at_us, 0)
+        if not (connection or is_current):  # only expired connections may be keeping the mapping
+            return False
         if connection and not packet.quote:
             self.track(connection, at_us, packet.tcp_flags, is_reply=True)
-        return owner if connection or self.owners.get(key[10:12]) else b""
+        packet.set(Field.IP_DST, int.from_bytes(owner[:4]))
+        packet.set(Field.DST_PORT, int.from_bytes(owner[4:6]))
+        return True
 
     def _map(self, owner: bytes) -> int:
         """Count a new connection of an inside endpoint, and return its public port; 0 if none is free."""

@@ -10,16 +10,18 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from apps.chains.agent.fast.functions import COMPILED
+from apps.chains.engine.nfs.connections import TRANSITORY_US
 from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.packet import parse
+from apps.chains.engine.packets.protocols import UDP
 from apps.chains.engine.packets.traffic_mix import TrafficSource
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.datapath.plane.rule_table import FEW_RULES
 from tests.support.examples import examples
 from tests.unit.chains.agent.fast.hosted_nfs import HereBench, hosted_as_twin
 from tests.unit.chains.engine.nf_cases import MIX, PARAMS, matches, timed_frames, tunnel_frames
-from tests.unit.chains.engine.nfs.making import answer_to, error_about
+from tests.unit.chains.engine.nfs.making import answer_to, error_about, packet
 
 
 @pytest.mark.parametrize("type", MAKERS)
@@ -48,6 +50,18 @@ def test_a_hosted_function_does_what_its_twin_does(type: str, seed: int, header_
 def test_what_comes_back_to_a_nat_is_translated_as_by_its_twin(seed: int) -> None:
     _, twin = assert_as_twin("nat", PARAMS["nat"], conversation(seed))
     assert twin.counters["inbound"] > 20
+
+
+def test_a_nat_turns_packets_back_and_expires_mappings_as_its_twin():
+    params = {"inside": "10.0.0.0/8", "public": "203.0.113.1", "port_low": 2000, "port_high": 2019}
+    frames = [(0, packet(f"10.0.0.{host}", "1.1.1.1", 5, 80, proto=UDP)) for host in range(1, 9)]
+    for at_us in (1, TRANSITORY_US + 2):
+        for source in ("9.9.9.9", "10.0.0.1"):
+            frames += [
+                (at_us, packet(source, "203.0.113.1", 5, port, proto=UDP)) for port in range(2000, 2020)
+            ]
+    _, twin = assert_as_twin("nat", params, [(at_us, bytes(one.data)) for at_us, one in frames])
+    assert twin.counters["inbound"] == 8 + 1, "only the mapping that has answered itself lasts"
 
 
 @pytest.mark.parametrize("type", COMPILED)

@@ -7,6 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from apps.chains.engine.nfs.connections import TRANSITORY_US
 from apps.chains.engine.nfs.load_balancer import LoadBalancer
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.engine.packets.protocols import ERRORS, ICMP, TCP, UDP
@@ -98,6 +99,31 @@ def test_there_and_back_again() -> None:
     assert back(nf, port) == ("10.0.0.1", 5000)
     assert back(nf, other) == ("203.0.113.1", other)
     assert back(nf, port, UDP) == ("203.0.113.1", port)
+
+
+@pytest.mark.parametrize("proto", [TCP, UDP])
+def test_inside_hosts_reach_each_other_at_their_public_ports(proto):
+    """RFC 4787 REQ-9, RFC 5382 REQ-8."""
+    nf = Nat({**NAT, "port_high": 2099})
+    first, second = (out(nf, f"10.0.0.{host}", 5000, proto=proto) for host in (1, 2))
+    request = packet("10.0.0.1", "203.0.113.1", 5000, second, proto=proto)
+    assert nf.process(request, 0)
+    assert are_checksums_right(request)
+    assert ends(request) == ("203.0.113.1", first, "10.0.0.2", 5000)
+
+
+def test_a_third_party_reaches_a_port_only_until_its_mapping_expires():
+    nf = Nat({**NAT, "port_high": 2099})
+    ports = [out(nf, "10.0.0.1", port, proto=UDP) for port in range(1, 10)]
+
+    def reaches(at_us):
+        one = packet("9.9.9.9", "203.0.113.1", 7, ports[-1], proto=UDP)
+        nf.process(one, at_us)
+        return ends(one)[2] == "10.0.0.1"
+
+    assert reaches(TRANSITORY_US)
+    assert not any(reaches(TRANSITORY_US + 1) for _ in ports)
+    assert not nf.mappings
 
 
 def test_a_mapping_does_not_depend_on_the_destination() -> None:
