@@ -108,13 +108,18 @@ def cases_here() -> list[str]:
 
 
 def proof_frames(count: int, seed: int) -> list[bytes]:
-    """Return IP packets of the mix that an interface of the lab takes; what is not IP takes no path."""
+    """Return IP packets of the mix that an interface of the lab takes; what is not IP takes no path.
+
+    The mix's later fragments have no first one, so the classifier would delay them.
+    """
     frames: list[bytes] = []
     source = TrafficSource(MIX, seed)
     while len(frames) < count:
         frames += [
             frame
             for frame in source.frames(count - len(frames))
-            if 14 <= len(frame) <= 1540 and parse(frame).ip_version
+            if 14 <= len(frame) <= 1540
+            and (packet := parse(frame)).ip_version
+            and not packet.is_later_fragment
         ]
     return frames

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
 from apps.chains.agent.classifier.fast.routes import Route
+from apps.chains.agent.classifier.fragments import EarlyFragments
 from apps.chains.agent.classifier.link_frames import LinkFrames, is_link_frame
 from apps.chains.agent.classifier.matching import (
     EGRESS,
@@ -70,6 +71,7 @@ class ClassifierLoop:
         # By side, then by layer.
         self._rules = self._next_rules = layers_of((), INGRESS), layers_of((), EGRESS)
         self._sides: list[RingSocket | None] = [None, None]
+        self._fragments = EarlyFragments(), EarlyFragments()
         self._trace: Trace | None = None
         self._trace_left = 0
         self._overflows, self._ring_waits_until_s = 0, 0.0
@@ -199,7 +201,9 @@ class ClassifierLoop:
             readable([self._fabric], 0.001)
         elif other is not None:
             for frame in self._plane.take_in(side, opened, other, self._fabric, now_us):
-                self._take_in(side, frame, now_us)
+                has_rules = self._rules[side][0].rules
+                for one in self._fragments[side].in_order(frame, now_us) if has_rules else [frame]:
+                    self._take_in(side, one, now_us)
 
     def _take_in(self, side: int, frame: bytes, now_us: int) -> None:
         first, second = self._rules[side]
@@ -347,6 +351,9 @@ class ClassifierLoop:
         for path, flow in self._flows.items():
             flow.give_up(now_us, 2 * self._timeout_us(path, flow))
             self._switch(path, flow)
+        for side, fragments in enumerate(self._fragments):
+            for frame in fragments.overdue(now_us):
+                self._take_in(side, frame, now_us)
         self._plane.set_time(now_us // 1_000_000)
         self._resolver.tick(now_s)
         self.offload.tick()
