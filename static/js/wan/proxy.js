@@ -5,7 +5,7 @@ import { call } from "../rest.js";
 
 /** Describe the proxy's state; proxy as in apps/wan/events.py. */
 export function proxyWords({ is_on: isOn, connection_count: count }) {
-  if (!isOn) return "Disabled: each plain TCP connection uses one link at a time.";
+  if (!isOn) return "Disabled: each plain TCP connection between the sites uses one link at a time. Internet access through the headquarters always uses the proxy.";
   if (count === null) return "Enabled, but the gateways do not report it as running, so new connections use one link at a time. Check each gateway's page for missing prerequisites.";
   return `Enabled: plain TCP uses all links. ${count} active connection${count === 1 ? "" : "s"}.`;
 }
