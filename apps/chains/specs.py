@@ -70,7 +70,10 @@ REPLIES_SINCE: Final = (0, 10)
 RULE_SETS_SINCE: Final = (0, 10)
 STANDBY_SINCE = OTHER_INTERFACES_SINCE = SEGMENTS_SINCE = (0, 11)
 TRACKING_SINCE: Final = (0, 12)
-_PARAMETERS_OF_0_11: Final = ("blocks_quic", "checks_backends", "collector", "drop_rules", "drop_severity")
+_PARAMETERS_SINCE: Final = {
+    **dict.fromkeys(("blocks_quic", "checks_backends", "collector", "drop_rules", "drop_severity"), (0, 11)),
+    "bypass": (0, 12),
+}
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -312,16 +315,16 @@ def server_spec(device: Device) -> dict[str, Any]:
 
 def _for_agent(nf: NfSpec, device: Device) -> NfSpec:
     """Leave out the parameters that an older agent would reject. Raises ``InvalidInputError`` if one is in use."""
-    is_known = nf.is_plugin or not device.is_agent_older(SEGMENTS_SINCE)
-    if is_known or nf.params.keys().isdisjoint(_PARAMETERS_OF_0_11):
+    unknown = [
+        name
+        for name, since in _PARAMETERS_SINCE.items()
+        if name in nf.params and device.is_agent_older(since)
+    ]
+    if nf.is_plugin or not unknown:
         return nf
-    if used := [
-        name for name in _PARAMETERS_OF_0_11 if nf.params.get(name) not in (None, False, [], "", "none")
-    ]:
+    if used := [name for name in unknown if nf.params[name] not in (None, False, [], "", "none")]:
         raise InvalidInputError("", f"update the agent of {device.name} to use {used[0]}")
-    return replace(
-        nf, params={name: one for name, one in nf.params.items() if name not in _PARAMETERS_OF_0_11}
-    )
+    return replace(nf, params={name: one for name, one in nf.params.items() if name not in unknown})
 
 
 def _views(device: Device, nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Any, Final, NamedTuple
 
 from apps.chains.engine.appliances import TWO_SIDED
@@ -17,6 +18,7 @@ from nfvportal.sdk.nf_parameters import checked_params
 # The agent creates these in a program's working directory.
 EVENTS_FILE, EMPTY_CAPTURE = "events", "empty.pcap"
 MESSAGE_LENGTH_MAX: Final = 400
+BYPASS_MAX: Final = 64
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
@@ -87,6 +89,7 @@ class Manifest:
     release_after_packets: int = 0
     collector: str = ""
     intercept_port: str = ""
+    intercept_bypass: str = ""
 
     @property
     def is_two_sided(self) -> bool:
@@ -122,6 +125,7 @@ class Manifest:
         render_command(self.command, {"params": values})
         self.collector_for(values)
         self.intercepted_port(values)
+        self.bypassed_servers(values)
         return values
 
     def collector_for(self, params: Mapping[str, Any]) -> Collector | None:
@@ -135,6 +139,11 @@ class Manifest:
         return (
             port_of(field, render_text(self.intercept_port, {"params": params})) if self.intercept_port else 0
         )
+
+    def bypassed_servers(self, params: Mapping[str, Any]) -> list[IPv4Network | IPv6Network]:
+        """Return the servers whose connections pass the program by. Raises ``InvalidInputError``."""
+        field = [*placeholders(self.intercept_bypass), "intercept_bypass"][0]
+        return networks_of(field, render_text(self.intercept_bypass, {"params": params}))
 
     def restriction(self, rule: str) -> str:
         """Return why a rule of a rule set would be rejected in the parameter ``rules``; empty if it is allowed."""
@@ -158,6 +167,17 @@ def port_of(field: str, text: str) -> int:
     if not re.fullmatch("[0-9]{1,5}", text) or not 0 < int(text) < 65_536:
         raise InvalidInputError(field, "must be a port from 1 to 65535")
     return int(text)
+
+
+def networks_of(field: str, text: str) -> list[IPv4Network | IPv6Network]:
+    """Return the addresses and prefixes in a text, between commas or spaces. Raises ``InvalidInputError``."""
+    words = text.replace(",", " ").split()
+    if len(words) > BYPASS_MAX:
+        raise InvalidInputError(field, f"must have at most {BYPASS_MAX} addresses or prefixes")
+    try:
+        return [ip_network(word) for word in words]
+    except ValueError as error:
+        raise InvalidInputError(field, f"must list addresses or prefixes: {error}") from None
 
 
 def render_command(command: Sequence[Argument], values: Mapping[str, Any]) -> list[str]:

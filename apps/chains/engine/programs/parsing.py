@@ -21,10 +21,11 @@ from apps.chains.engine.programs.manifest import (
     Log,
     Manifest,
     Reload,
+    networks_of,
     port_of,
 )
 from apps.chains.engine.programs.output import output_rule_of
-from apps.chains.engine.programs.templates import placeholders, regex_of, template_of
+from apps.chains.engine.programs.templates import as_text, placeholders, regex_of, template_of
 from nfvportal.common.checks import (
     choice_of,
     fields_of,
@@ -42,7 +43,7 @@ _REQUIRED: Final = ("type", "title", "attachment", "command")
 _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
     "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
-    "needs", "rule_syntax", "log", "release_after_packets", "collector", "intercept_port",
+    "needs", "rule_syntax", "log", "release_after_packets", "collector", "intercept_port", "intercept_bypass",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
@@ -96,6 +97,7 @@ def manifest_of(value: object, source: str) -> Manifest:
         intercept_port=_intercept_port(row["intercept_port"], names, reload, attachment)
         if "intercept_port" in row
         else "",
+        intercept_bypass=_intercept_bypass(row, names, reload),
         deduplicate_s=number_of("deduplicate_s", row.get("deduplicate_s", 0), 0, 3600),
         output=[
             output_rule_of(at, item, [f"params.{name}" for name in names])
@@ -216,6 +218,24 @@ def _intercept_port(value: object, names: Collection[str], reload: Reload | None
     if reload and (live := used & reload.parameters):
         raise InvalidInputError(
             "reload.parameters", f"must not list {min(live)}, which names the intercepted port"
+        )
+    return template
+
+
+def _intercept_bypass(row: Mapping[str, Any], names: Collection[str], reload: Reload | None) -> str:
+    if "intercept_bypass" not in row:
+        return ""
+    if "intercept_port" not in row:
+        raise InvalidInputError("intercept_bypass", "needs intercept_port")
+    value = row["intercept_bypass"]
+    text = as_text(value) if isinstance(value, list) else value
+    template = template_of("intercept_bypass", text, [f"params.{name}" for name in names])
+    used = {name.removeprefix("params.") for name in placeholders(template)}
+    if not used:
+        networks_of("intercept_bypass", template)
+    if reload and (live := used & reload.parameters):
+        raise InvalidInputError(
+            "reload.parameters", f"must not list {min(live)}, which names bypassed servers"
         )
     return template
 

@@ -2,10 +2,12 @@
 
 import ctypes
 from collections.abc import Sequence
+from ipaddress import IPv4Network, IPv6Network
 
 from apps.chains.agent.fast.coalescing import Joined
 from apps.chains.agent.fast.senders import Sender
-from apps.chains.agent.hosts.appliances.intercept import PAIRS_MAX, Intercept
+from apps.chains.agent.hosts.appliances.handshakes import SERVERS_MAX, Handshakes
+from apps.chains.agent.hosts.appliances.intercept import PAIRS_MAX, Intercept, bypass_rows
 from apps.chains.agent.hosts.appliances.relay_loop import (
     CLOSED,
     HAND_OVER,
@@ -22,7 +24,7 @@ from apps.chains.agent.hosts.base import Fabric, Host
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import Shim, shim_encode
 from nfvportal.datapath.plane.bursts import Burst
-from nfvportal.datapath.plane.flow_table import SharedFlowTable
+from nfvportal.datapath.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.datapath.plane.frame_ring import RingSocket, left_off, skip_frame
 from nfvportal.datapath.plane.packet_socket import PacketSocket
 from nfvportal.datapath.plane.shared_memory import SharedMemory
@@ -36,14 +38,24 @@ class PortRelay:
         fabric: the interface that ``open_fabric`` uses. If it is replaced, so must the process be.
     """
 
-    def __init__(self, host: Host, *, intercept_port: int = 0) -> None:
+    def __init__(
+        self, host: Host, *, intercept_port: int = 0, bypass: Sequence[IPv4Network | IPv6Network] = ()
+    ) -> None:
         self._host, self.fabric = host, Fabric("", 0, b"", {})
         with host.owned:
             self._memory, self._bursts = SharedMemory(Relay.BYTES), (Burst(), Burst(), Burst())
             self._pairs = SharedFlowTable(PAIRS_MAX if intercept_port else 1, 0, bytes, bytes)
+            self._servers = number_table(SERVERS_MAX if intercept_port else 1)
         self._memory.fill(
-            {Intercept.port: intercept_port, Intercept.pairs: self._pairs.address}, Relay.intercept
+            {
+                Intercept.port: intercept_port,
+                Intercept.pairs: self._pairs.address,
+                Intercept.bypass_count: len(bypass),
+            },
+            Relay.intercept,
         )
+        self._memory.write(Relay.intercept + Intercept.bypass, bypass_rows(bypass))
+        self._memory.set(Relay.handshakes + Handshakes.servers, self._servers.address)
 
     def follow(self, fabric: Fabric | None = None) -> None:
         """Address what the ports put out to the classifier of the host's newest lane."""

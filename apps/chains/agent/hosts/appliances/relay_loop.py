@@ -11,6 +11,13 @@ from apps.chains.agent.fast.exits import PROBE
 from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE, cut_segment, dropped_of
 from apps.chains.agent.fast.senders import Sender, queue_frame, send_queued
 from apps.chains.agent.fast.slots import NIL, QUESTION, TAKEN, Queue, Slot, answer, fall_asleep, slot_at
+from apps.chains.agent.hosts.appliances.handshakes import (
+    Handshakes,
+    WaitingSyn,
+    asks_server,
+    is_refusal,
+    note_acceptance,
+)
 from apps.chains.agent.hosts.appliances.intercept import Intercept, find_pair, restore_header, strip_header
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PATH_AT, PIECE_SEGMENTS_MAX, TRAILER_BYTES
 from nfvportal.datapath.plane.frame_ring import (
@@ -85,6 +92,7 @@ class Relay(Record):
     polled = room(3 * POLL_BYTES)  # the bell, and both ports
     fabric = room(Sender.BYTES)
     intercept = room(Intercept.BYTES)
+    handshakes = room(Handshakes.BYTES)
     ports = room(2 * Port.BYTES)
     seen = room(SEEN_BYTES)
     head_headroom = room(LINE_BYTES)
@@ -154,15 +162,29 @@ def send_to_port(relay: int, port: int, frame: int, size: int, flags: int) -> No
                 queue_frame(sender, segment, length)
 
 
+@compiled
+def _is_for_proxy(relay: int, side: int, frame: int, size: int, type_at: int, at_ns: int) -> int:
+    """Whether the proxy gets a frame of its port; see ``handshakes``."""
+    handshakes, intercept = relay + Relay.handshakes, relay + Relay.intercept
+    if side == LAN:
+        return 1 - asks_server(handshakes, intercept, frame, size, type_at, at_ns)
+    waiting = note_acceptance(handshakes, intercept, at_ns)
+    if waiting:
+        syn, syn_bytes = _buffer(relay), load64(waiting + WaitingSyn.size)
+        memcpy(syn, load64(waiting + WaitingSyn.start), syn_bytes)
+        send_to_port(relay, relay + port_offset(LAN), syn, syn_bytes, 0)
+    return 1 - is_refusal(handshakes, intercept)
+
+
 @inlined
-def _take_slot(relay: int, slot: int) -> None:
+def _take_slot(relay: int, slot: int, at_ns: int) -> None:
     frame, size, flags = slot + Slot.frame, load64(slot + Slot.size), load64(slot + Slot.flags)
     mode, intercept = load64(relay + Relay.mode), relay + Relay.intercept
     side = load8(slot + Slot.shim + PATH_AT) >> 7  # the highest bit of a path's number marks return traffic
     is_sent = mode in (HAND_OVER, COPY)
     if is_sent and load64(intercept + Intercept.port):
         type_at = find_pair(intercept, frame, size, 1 - side)
-        is_sent = type_at != 0
+        is_sent = type_at != 0 and _is_for_proxy(relay, side, frame, size, type_at, at_ns) != 0
         if is_sent:
             moved = strip_header(intercept, frame, type_at, 1 - side)
             frame, size = frame + moved, size - moved
@@ -185,7 +207,7 @@ def take_slots(relay: int) -> int:
     for number in range(first, end):
         slot = slot_at(queue, number)
         if not load64(slot + Slot.flags) & (NIL | QUESTION):
-            _take_slot(relay, slot)
+            _take_slot(relay, slot, at_ns)
         store64(slot + Slot.done_ns, at_ns)
     if end > first:
         for side in (LAN, WAN):

@@ -59,9 +59,10 @@ class ProgramHost(Host):
         self._done_at_failure: int | None = None
         self._first_packets = manifest.release_after_packets if manifest else 0
         self._announced = Announcements()
-        self._intercept_port = manifest.intercepted_port(manifest.checked(spec.params)) if manifest else 0
+        params = manifest.checked(spec.params) if manifest else {}
+        self._intercept_port = manifest.intercepted_port(params) if manifest else 0
         self._relay = (
-            PortRelay(self, intercept_port=self._intercept_port)
+            PortRelay(self, intercept_port=self._intercept_port, bypass=manifest.bypassed_servers(params))
             if manifest and manifest.is_two_sided
             else None
         )

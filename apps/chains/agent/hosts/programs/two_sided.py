@@ -21,8 +21,10 @@ _PROXY_SYSCTLS: Final = {
     "net/ipv4/conf/all/accept_local": "1",
     "net/ipv4/conf/all/rp_filter": "0",
     "net/ipv4/conf/default/rp_filter": "0",
+    # Below the ports of clients, whose addresses it uses.
+    "net/ipv4/ip_local_port_range": "4096 32767",
     "net/ipv4/ip_unprivileged_port_start": "0",
-    "net/ipv4/tcp_mtu_probing": "1",  # ICMP errors go to the client
+    "net/ipv4/tcp_mtu_probing": "1",  # for paths that send no ICMP errors
     "net/ipv6/ip_nonlocal_bind": "1",
 }
 

@@ -52,12 +52,13 @@ def directory_name(nf: NfSpec) -> str:
 class Workspace:
     """The forwarder owns it, and leaves the wanted parameters there.
 
-    That of a program with rules or a log outlives the agent, and keeps the last configuration that worked.
+    That of a program with rules or a log outlives the agent, and keeps the last configuration that worked. So
+    does that of a two-sided program, which may fill it: the folder for temporary files can be memory.
     """
 
     def __init__(self, manifest: Manifest, nf: NfSpec) -> None:
         self.manifest, self._nf = manifest, nf
-        self._is_lasting = bool(nf.home and (manifest.has_rules or manifest.log))
+        self._is_lasting = bool(nf.home and (manifest.has_rules or manifest.log or manifest.is_two_sided))
         if self._is_lasting:
             self.directory = Path(nf.home, PROGRAMS, directory_name(nf))
         else:

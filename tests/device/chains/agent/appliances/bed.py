@@ -156,3 +156,8 @@ def curl(host, url, *options, timeout_s=60, body=None):
         done = subprocess.run([*words, *options, url], input=body, capture_output=True, check=False)
     digest = done.stdout.decode() if body else hashlib.sha256(done.stdout).hexdigest()
     return done.returncode, digest if not done.returncode else "", done.stderr.decode()
+
+
+def program(manifest, **params):
+    made = manifest.nf_type
+    return NfInstance("program", made.slug, made.profile, made.service, params, attachment=made.attachment)

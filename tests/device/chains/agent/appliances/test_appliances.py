@@ -7,12 +7,11 @@ import pytest
 
 from apps.chains.engine.appliances import ROUTER as ROUTING
 from apps.chains.engine.appliances import TAP
-from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import FIVE_TUPLE
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.packets.resolution import request_frame
 from apps.chains.engine.profiles import ActionProfile
-from apps.chains.engine.programs.library import read_manifest, shipped_manifests
+from apps.chains.engine.programs.library import read_manifest
 from nfvportal.datapath.linux.descriptors import readable
 from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.datapath.plane.packet_socket import PacketSocket, received_by
@@ -24,12 +23,12 @@ from tests.device.chains.agent.appliances.bed import (
     appliance,
     between,
     curl,
+    program,
     serve,
     wait_for_health,
 )
 from tests.device.chains.agent.attachment.box import (
     CLIENT,
-    CLIENT_6,
     DENIED_PORT,
     OPEN_PORT,
     ROUTER,
@@ -242,36 +241,6 @@ def test_a_declared_bridge_runs_beside_a_tap_and_its_undeclared_writes_are_detec
         assert not box.arrivals(SERVER)
         (write,) = wait_until(lambda: box.events("chains.undeclared_write"), "the write is reported")
         assert (write["nf"], write["field"]) == ("tested/box", "ip_tos")
-
-
-def program(manifest, **params):
-    made = manifest.nf_type
-    return NfInstance("program", made.slug, made.profile, made.service, params, attachment=made.attachment)
-
-
-@pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
-@with_tool("nginx")
-def test_the_caching_proxy_serves_the_second_request_itself(tmp_path, is_router):
-    with running_box(tmp_path, is_router=is_router) as box:
-        requests = serve(box.server, 80, 81)
-        serve(box.client, 80)
-        box.deploy(between(program(shipped_manifests()["nginx_cache"])))
-        box.wait_passes()
-        for server, client in ((WEB, CLIENT), (f"http://[{SERVER_6}]", CLIENT_6)):
-            results = [
-                curl(box.client, f"{server}/{path}") for path in ("a%2Fb?c", "a%2Fb?c", "private", "private")
-            ]
-            assert results == [(0, FILE_DIGEST, status) for status in ("MISS", "HIT", "MISS", "MISS")]
-            assert requests[-3:] == [(client, "/a%2Fb?c"), (client, "/private"), (client, "/private")]
-        assert curl(box.client, f"{WEB}/a%2Fb?c", "-H", "Cache-Control: no-cache")[2] == "BYPASS"
-        assert curl(box.client, WEB, "--data-binary", "@-", body=FILE) == PASSES
-        assert curl(box.client, f"{WEB}:81/") == curl(box.server, f"http://{CLIENT}/") == PASSES
-        wait_until(
-            lambda: any(
-                (row or {}).get("cache_hits") == 2 for row in box.samples("chains.server")["nf_counters"]
-            ),
-            "the hits are counted",
-        )
 
 
 @with_tool("nft")

@@ -1,0 +1,173 @@
+"""The caching proxy: it serves what it may, and breaks nothing that works without it."""
+
+import contextlib
+import http.client
+import http.server
+import socket
+import socketserver
+import threading
+from pathlib import Path
+
+import pytest
+
+from apps.chains.engine.programs.library import shipped_manifests
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, write_sysctls
+from nfvportal.lab.bring_up import require_tools
+from tests.device.chains.agent.appliances.bed import FILE, FILE_DIGEST, between, curl, program, serve
+from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6, running_box
+from tests.device.chains.agent.foreign_bed import with_tool
+from tests.device.in_namespace import ip
+from tests.support.rack import loops_ensure
+from tests.support.waiting import PATIENCE_S, wait_until
+
+PASSES, WEB = (0, FILE_DIGEST, ""), f"http://{SERVER}"
+INTRANET, CLOSED, NARROW = "192.0.2.21", "192.0.2.22", ("198.51.100.2", "2001:db8:3::2")
+CACHE = shipped_manifests()["nginx_cache"]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _prerequisites():
+    if reason := require_tools():
+        pytest.skip(reason)
+    loops_ensure()
+
+
+@pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
+@with_tool("nginx")
+def test_the_caching_proxy_serves_the_second_request_itself(tmp_path, is_router):
+    with running_box(tmp_path, is_router=is_router) as box:
+        requests = serve(box.server, 80, 81)
+        serve(box.client, 80)
+        box.deploy(between(program(CACHE)))
+        box.wait_passes()
+        for server, client in ((WEB, CLIENT), (f"http://[{SERVER_6}]", CLIENT_6)):
+            results = [
+                curl(box.client, f"{server}/{path}") for path in ("a%2Fb?c", "a%2Fb?c", "private", "private")
+            ]
+            assert results == [(0, FILE_DIGEST, status) for status in ("MISS", "HIT", "MISS", "MISS")]
+            assert requests[-3:] == [(client, "/a%2Fb?c"), (client, "/private"), (client, "/private")]
+        assert curl(box.client, f"{WEB}/a%2Fb?c", "-H", "Cache-Control: no-cache")[2] == "BYPASS"
+        assert curl(box.client, WEB, "--data-binary", "@-", body=FILE) == PASSES
+        assert curl(box.client, f"{WEB}:81/") == curl(box.server, f"http://{CLIENT}/") == PASSES
+        wait_until(
+            lambda: any(
+                (row or {}).get("cache_hits") == 2 for row in box.samples("chains.server")["nf_counters"]
+            ),
+            "the hits are counted",
+        )
+        assert list(tmp_path.glob("**/programs/*/cache/*")), "it is stored in the state folder"
+        if is_router:
+            uploads_find_the_path_mtu(box, tmp_path)
+
+
+def uploads_find_the_path_mtu(box, directory):
+    """The server's machine becomes a router to a narrow path."""
+    far = new_network()
+    with inside_network(box.server):
+        run_command(
+            f"ip link add far up type veth peer eth0 netns /proc/self/fd/{far}".split(), pass_fds=[far]
+        )
+        write_sysctls({"net/ipv4/ip_forward": "1", "net/ipv6/conf/all/forwarding": "1"})
+    for server, router, own in zip(
+        NARROW, (SERVER, SERVER_6), ("198.51.100.1/24", "2001:db8:3::1/64 nodad"), strict=True
+    ):
+        with inside_network(box.server):
+            ip(f"address add {own} dev far")
+            ip(f"route add {server} dev far mtu lock 1300")
+        with inside_network(far):
+            ip("link set eth0 up")
+            ip(f"address add {server}/{own.partition('/')[2]} dev eth0")
+            ip(f"route add default via {own.partition('/')[0]}")
+        ip(f"route add {server} via {router}")
+    serve(far, 80)
+    with inside_network(box.client):
+        for server in NARROW:
+            link = http.client.HTTPConnection(server, 80, timeout=PATIENCE_S)
+            link.request("POST", "/", FILE)
+            assert link.getresponse().read().decode() == FILE_DIGEST
+    (pid_file,) = directory.glob("**/nginx.pid")
+    with Path(f"/proc/{pid_file.read_text().strip()}/ns/net").open() as space, inside_network(space.fileno()):
+        for server, client in zip(NARROW, (CLIENT, CLIENT_6), strict=True):
+            assert " mtu 1300" in run_command(["ip", "route", "get", server, "from", client])
+
+
+class _Application(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        self.request_count = getattr(self, "request_count", 0) + 1
+        if self.path == "/events":
+            self._begin(200, {"Content-Type": "text/event-stream", "Connection": "close"})
+            self.wfile.write(b"data: first\n")
+            self.server.is_over.wait(PATIENCE_S)
+        elif self.headers["If-None-Match"]:
+            self._begin(304, {"ETag": '"1"'})
+        else:
+            body = {"/large": FILE, "/count": b"%d" % self.request_count}.get(self.path, self.server.text)
+            caching = "no-cache" if self.path in ("/unsure", "/count") else "max-age=600"
+            age = {"Age": "590"} if self.path == "/aged" else {}
+            self._begin(200, {"Content-Length": len(body), "Cache-Control": caching, "ETag": '"1"', **age})
+            self.wfile.write(body)
+
+    def do_PUT(self):
+        self.server.text = self.rfile.read(int(self.headers["Content-Length"]))
+        self._begin(204, {})
+
+    def _begin(self, status, headers):
+        self.send_response(status)
+        for name, value in headers.items():
+            self.send_header(name, value)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+def ask(path, method="GET", body=None, **headers):
+    """Return status, body and X-Cache-Status."""
+    with contextlib.closing(http.client.HTTPConnection(SERVER, timeout=PATIENCE_S)) as link:
+        link.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
+        response = link.getresponse()
+        return response.status, response.read(), response.headers["X-Cache-Status"]
+
+
+@with_tool("nginx")
+def test_what_works_without_the_cache_works_with_it(tmp_path):
+    with running_box(tmp_path, is_router=False) as box:
+        is_over = threading.Event()
+        with inside_network(box.server):
+            for address in (INTRANET, CLOSED):
+                ip(f"address add {address}/24 dev eth0")
+            for address in (SERVER, INTRANET):
+                server = socketserver.ThreadingTCPServer((address, 80), _Application)
+                server.is_over, server.text, server.daemon_threads = is_over, b"old", True
+                threading.Thread(target=server.serve_forever, daemon=True).start()
+        box.deploy(between(program(CACHE, cache_mb=9, bypass=[INTRANET, "2001:db8:9::/48"])))
+        box.wait_passes()
+        with inside_network(box.client):
+            with pytest.raises(ConnectionRefusedError):  # so a client tries the next address
+                socket.create_connection((CLOSED, 80), PATIENCE_S)
+
+            assert [ask("/note") for _ in range(2)] == [(200, b"old", "MISS"), (200, b"old", "HIT")]
+            assert ask("/note", "PUT", b"new")[0] == 204
+            assert [ask("/note") for _ in range(2)] == [(200, b"new", "EXPIRED"), (200, b"new", "HIT")]
+
+            assert [ask("/large") for _ in range(2)] == [(200, FILE, "MISS")] * 2
+            assert [ask("/aged") for _ in range(2)] == [(200, b"new", "MISS"), (200, b"new", "REVALIDATED")]
+            assert ask("/unsure", If_None_Match='"1"')[0] == 304
+
+            stream = http.client.HTTPConnection(SERVER, timeout=PATIENCE_S / 2)
+            stream.request("GET", "/events")
+            assert stream.getresponse().readline() == b"data: first\n"
+            is_over.set()
+
+            with socket.create_connection((SERVER, 80), PATIENCE_S) as link:
+                link.sendall(b"GET /unsure HTTP/1.0\r\nHost: web.test\r\nAuthorization: Bearer one\r\n\r\n")
+                link.shutdown(socket.SHUT_WR)
+                assert link.makefile("rb").read().endswith(b"new")
+
+            # NTLM needs several requests on one connection to the server.
+            for address, counts in ((SERVER, [b"1", b"1"]), (INTRANET, [b"1", b"2"])):
+                link = http.client.HTTPConnection(address, timeout=PATIENCE_S)
+                assert [link.request("GET", "/count") or link.getresponse().read() for _ in counts] == counts
