@@ -50,4 +50,5 @@ def renumbering_warnings(records: Sequence[ChangeRecord]) -> Iterator[str]:
         until = (
             f"renew their leases, within {row.lease_minutes} minutes" if row.has_dhcp else "are reconfigured"
         )
-        yield f"The hosts of {row} at {row.gateway} are offline until they {until}."
+        static = " Those with static addresses must be reconfigured." if row.has_dhcp else ""
+        yield f"The hosts of {row} at {row.gateway} are offline until they {until}.{static}"
