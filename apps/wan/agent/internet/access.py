@@ -11,6 +11,7 @@ from pathlib import Path
 from apps.wan.agent.internet.providers import ProviderPath, Providers, provider_tunnels
 from apps.wan.agent.internet.rules import (
     FROM_TUNNEL_MARKS,
+    LATE_PACKETS_S,
     REVERSED_MARK,
     TABLE,
     UNTRANSLATED_MARK,
@@ -52,8 +53,6 @@ logger = logging.getLogger(__name__)
 KERNEL_LACKS = re.compile(
     "Could not process rule: (No such file|Operation not supported)|Protocol not supported"
 )
-# How long a server may go on sending through the headquarters after its host has stopped.
-LATE_PACKETS_S = 180.0
 
 
 class InternetAccess:

@@ -37,6 +37,8 @@ UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
 # Of connections from the Internet that came through the first headquarters, and through the others.
 FROM_TUNNEL_MARKS: Final = (INTERNET_CONNECTIONS[3], *INTERNET_CONNECTIONS[16:32])
 REVERSED_MARK: Final = INTERNET_CONNECTIONS[5]
+# How long a server may go on sending through the headquarters after its host has stopped.
+LATE_PACKETS_S: Final = 180
 # Balancing sorts hosts by the last bits of their addresses.
 HOST_GROUPS: Final = 32
 # The resolver adds the addresses of a class's DNS names here before it answers. Soon after, the rules list them.
@@ -253,9 +255,7 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
         OFF: _reject(4, "Internet access is off"),
     }
     links = quoted(networks.links)  # nft 1.0 takes no named set after fib
-    can_reverse = policy.uses(HEADQUARTERS) or networks.has_left_headquarters
-    if can_reverse:
-        yield _reversed(policy, networks)
+    yield from _reversed(policy, networks)
     yield chain(
         "steer",
         INTERNET_STEERING,
@@ -269,7 +269,7 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
             for mark, own in networks.returns.items()
         ),
         f"ct state new iifname {links} ip saddr != @internal ip saddr != @private jump reversed"
-        * can_reverse,
+        * bool(networks.links),
         "ip daddr @internal accept",
         f"meta mark {HAIRPIN_MARK:#x} accept",
         *(f"ct mark {mark:#x} meta mark set {mark:#x} accept" for mark in marks),
@@ -291,9 +291,13 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
     )
 
 
-def _reversed(policy: InternetPolicy, networks: Networks) -> str:
-    """Return the chain for first packets that a tunnel brings from the Internet."""
-    return chain(
+def _reversed(policy: InternetPolicy, networks: Networks) -> Iterator[str]:
+    """Yield the chain for first packets that a tunnel brings from the Internet, and its set."""
+    former = [
+        f'"{name}" timeout {LATE_PACKETS_S}s' for name in networks.links if networks.has_left_headquarters
+    ]
+    yield named_set("former_way", "ifname; flags timeout", former)
+    yield chain(
         "reversed",
         "",
         "tcp flags & (syn | ack) == syn return",
@@ -304,7 +308,7 @@ def _reversed(policy: InternetPolicy, networks: Networks) -> str:
         ),
         f"ct mark 0 ct mark set {REVERSED_MARK:#x}"
         if policy.uses(HEADQUARTERS)
-        else 'drop comment "this site no longer uses the headquarters for Internet access"',
+        else 'iifname @former_way drop comment "this site no longer uses the headquarters for Internet access"',
     )
 
 
