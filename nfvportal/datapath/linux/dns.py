@@ -5,7 +5,7 @@ import struct
 from ipaddress import ip_address
 from typing import Final
 
-from nfvportal.common.domain_names import ascii_name
+from nfvportal.common.inputs.domain_names import ascii_name
 
 DNS_PORT: Final = 53
 # IP version -> type of record.

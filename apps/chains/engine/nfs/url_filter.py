@@ -13,7 +13,7 @@ from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.nfs.web_requests import Phase, Target, host_name, normal_path, scan
 from apps.chains.engine.packets.packet import Packet
 from apps.chains.engine.packets.protocols import TCP, UDP
-from nfvportal.common.domain_names import ascii_name
+from nfvportal.common.inputs.domain_names import ascii_name
 
 BLOCKED_MAX: Final = 65_536
 FLOWS_MAX: Final = 16_384
