@@ -1,14 +1,16 @@
 """Statements for work on many rows that Django's ORM lacks, or builds too slowly."""
 
 import json
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
-from django.db import connection, models
+from django.db import OperationalError, connection, models, transaction
 from psycopg2.errorcodes import DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE
 
 Row = TypeVar("Row", bound=models.Model)
+# Half of PostgreSQL's default deadlock timeout.
+_GIVE_WAY_AFTER_MS: Final = 500
 
 
 def rows_update(rows: Collection[models.Model], fields: Sequence[str]) -> None:
@@ -64,6 +66,25 @@ def lock_timeout(seconds: float) -> Iterator[None]:
 def is_lock_conflict(error: BaseException) -> bool:
     """Whether a statement gave way to another transaction, in a deadlock or after its lock timeout."""
     return getattr(error.__cause__, "pgcode", "") in (DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE)
+
+
+def run_giving_way(work: Callable[[], object]) -> None:
+    """Run work in a transaction that starts again whenever it waits for a lock, and so frees its own.
+
+    Otherwise PostgreSQL ends whichever transaction completes a deadlock. Beside frequent work, a long change would be
+    that one at each attempt.
+    """
+    while True:
+        try:
+            with transaction.atomic():
+                with connection.cursor() as cursor:
+                    cursor.execute("SET LOCAL lock_timeout = %s", [_GIVE_WAY_AFTER_MS])
+                work()
+        except OperationalError as error:
+            if not is_lock_conflict(error):
+                raise
+        else:
+            return
 
 
 def rows_lock(rows: models.QuerySet[Row], keys: Collection[int]) -> dict[int, Row]:

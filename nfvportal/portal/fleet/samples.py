@@ -8,6 +8,7 @@ import time
 from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
+from functools import partial
 from pkgutil import resolve_name
 from typing import Any, Final
 
@@ -17,6 +18,7 @@ from prometheus_client import Counter
 from psycopg2.errorcodes import FOREIGN_KEY_VIOLATION
 
 from nfvportal.celery import app
+from nfvportal.portal.base.bulk_sql import run_giving_way
 from nfvportal.portal.fleet.ownership import owned_rows, sample_claims_confirm
 from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.models import Device
@@ -152,7 +154,11 @@ def samples_ingest(batches: Sequence[Batch], *, can_retry: bool = False) -> None
     for role, own in by_role.items():
         if SPECS[role].bulk_samples:
             try:
-                _bulk_ingest(role, own)
+                if can_retry:
+                    with transaction.atomic():
+                        _bulk_ingest(role, own)
+                else:
+                    run_giving_way(partial(_bulk_ingest, role, own))
                 continue
             except raised:
                 raise
@@ -178,7 +184,6 @@ def _log(error: Exception, words: str) -> None:
         logger.error(words, exc_info=error)
 
 
-@transaction.atomic
 def _bulk_ingest(role: str, batches: Sequence[Batch]) -> None:
     claims = sample_claims_confirm(batches)
     owned = (

@@ -1,17 +1,22 @@
 """Samples of many devices travel together, and none waits for another's trouble."""
 
 import asyncio
+import contextlib
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from django.db import connection
+from django.db import connection, transaction
 
 from nfvportal.celery import app
 from nfvportal.portal.fleet import samples
 from nfvportal.portal.fleet.samples import Outlet, samples_ingest
 from nfvportal.portal.inventory.models import Interface
 from nfvportal.portal.runtime.health.heartbeats import waiting_counts
+from tests.support.waiting import PATIENCE_S
 
 COLUMNS = {"at_s": [1.0]}
 
@@ -106,6 +111,35 @@ def test_samples_about_a_deleted_object_log_no_error(monkeypatch, caplog):
     with caplog.at_level("INFO", samples.logger.name):
         samples_ingest([("wan.host", 404, COLUMNS)], can_retry=True)
     assert [(each.levelname, each.exc_info) for each in caplog.records] == [("INFO", None)]
+
+
+@pytest.mark.django_db(transaction=True)
+def test_samples_give_way_to_a_change_that_locks_in_another_order(monkeypatch):
+    def lock(number):
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT pg_advisory_xact_lock(%s)", [number])
+
+    def take(*_):
+        lock(1)
+        has_begun.set()
+        lock(2)
+        taken.append(True)
+
+    def ingest():
+        with contextlib.closing(connection):
+            samples_ingest([("wan.gateway", 1, COLUMNS)])
+
+    taken, has_begun = [], threading.Event()
+    monkeypatch.setattr(samples, "_bulk_ingest", take)
+    with ThreadPoolExecutor() as pool:
+        with transaction.atomic():
+            lock(2)
+            ingested = pool.submit(ingest)
+            assert has_begun.wait(PATIENCE_S)
+            time.sleep(1.2)  # past the worker's only check for a deadlock
+            lock(1)
+        ingested.result()
+    assert taken == [True]
 
 
 @pytest.mark.parametrize(
