@@ -15,11 +15,12 @@ from nfvportal.plugins.queues import PREFERRED
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
 
 from django.conf import settings
-from django.db import InterfaceError, OperationalError, close_old_connections
+from django.db import IntegrityError, InterfaceError, OperationalError, close_old_connections
 
 from nfvportal.plugins.queues import QUEUES
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.base.broker import VISIBILITY_TIMEOUT_S, VisibilityRenewal, broker_settings
+from nfvportal.portal.base.bulk_sql import is_missing_reference
 from nfvportal.portal.base.django_apps import active_configs
 
 # Left alone, Celery closes the connection to the database before and after every task: under the telemetry of the demo
@@ -34,7 +35,7 @@ class PortalTask(DjangoTask):  # type: ignore[misc]  # Celery has no types
     """A task that keeps its process's connection to the database for the next, as a request of the web process does.
 
     When the database fails it, it is run again later: nobody else would send it again. What repeats by schedule expires
-    meanwhile.
+    meanwhile. A task that collides with the deletion of an object is run once more.
     """
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
@@ -47,6 +48,10 @@ class PortalTask(DjangoTask):  # type: ignore[misc]  # Celery has no types
         except (OperationalError, InterfaceError) as error:
             wait_s = min(2**self.request.retries, LONGEST_WAIT_S)
             raise self.retry(exc=error, countdown=wait_s, max_retries=DATABASE_RETRIES) from error
+        except IntegrityError as error:
+            if self.request.retries or not is_missing_reference(error):
+                raise
+            raise self.retry(exc=error, countdown=1) from error
         finally:
             close_old_connections()
 

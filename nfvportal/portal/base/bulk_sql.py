@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
 from django.db import OperationalError, connection, models, transaction
-from psycopg2.errorcodes import DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE
+from psycopg2.errorcodes import DEADLOCK_DETECTED, FOREIGN_KEY_VIOLATION, LOCK_NOT_AVAILABLE
 
 Row = TypeVar("Row", bound=models.Model)
 # Half of PostgreSQL's default deadlock timeout.
@@ -66,6 +66,11 @@ def lock_timeout(seconds: float) -> Iterator[None]:
 def is_lock_conflict(error: BaseException) -> bool:
     """Whether a statement gave way to another transaction, in a deadlock or after its lock timeout."""
     return getattr(error.__cause__, "pgcode", "") in (DEADLOCK_DETECTED, LOCK_NOT_AVAILABLE)
+
+
+def is_missing_reference(error: BaseException) -> bool:
+    """Whether a statement violated a foreign key, as it does when a user has just deleted what it refers to."""
+    return getattr(error.__cause__, "pgcode", "") == FOREIGN_KEY_VIOLATION
 
 
 def run_giving_way(work: Callable[[], object]) -> None:

@@ -15,10 +15,9 @@ from typing import Any, Final
 from django.db import InterfaceError, OperationalError, transaction
 from django.db.models import Q
 from prometheus_client import Counter
-from psycopg2.errorcodes import FOREIGN_KEY_VIOLATION
 
 from nfvportal.celery import app
-from nfvportal.portal.base.bulk_sql import run_giving_way
+from nfvportal.portal.base.bulk_sql import is_missing_reference, run_giving_way
 from nfvportal.portal.fleet.ownership import owned_rows, sample_claims_confirm
 from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.models import Device
@@ -178,7 +177,7 @@ def samples_ingest(batches: Sequence[Batch], *, can_retry: bool = False) -> None
 
 def _log(error: Exception, words: str) -> None:
     """Log a failure. It is no fault if a user has just deleted what the samples are about."""
-    if getattr(error.__cause__, "pgcode", "") == FOREIGN_KEY_VIOLATION:
+    if is_missing_reference(error):
         logger.info("%s: an object was deleted meanwhile", words)
     else:
         logger.error(words, exc_info=error)

@@ -7,7 +7,8 @@ import time
 from itertools import chain, takewhile
 
 import pytest
-from django.db import OperationalError, connection, transaction
+from celery.exceptions import Retry
+from django.db import IntegrityError, OperationalError, connection, transaction
 from django.db.models import F
 
 from nfvportal.celery import DATABASE_RETRIES, app, celery_make
@@ -16,7 +17,7 @@ from nfvportal.plugins.registry import registry
 from nfvportal.portal.base.broker import VISIBILITY_TIMEOUT_S, skip_restore_after_loss
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.events.services import REACTION_TIMEOUT, event_publish, events_sweep
-from nfvportal.portal.inventory.models import Device, DeviceMark, Site
+from nfvportal.portal.inventory.models import Device, DeviceMark, Interface, Site
 from nfvportal.portal.jobs.models import Job, JobState
 from nfvportal.portal.jobs.services import job_start
 from nfvportal.portal.runtime.health.heartbeats import valkey
@@ -92,6 +93,19 @@ def test_no_task_is_run_again_for_ever_or_for_who_calls_it_directly(request_of: 
     task = celery_make(set_as_current=False).task(fail, name="test.fail")
     task.push_request(id="1", args=(), kwargs={}, **request_of)
     with pytest.raises(OperationalError, match="the disk is full"):
+        task()
+
+
+@pytest.mark.django_db(transaction=True)
+@pytest.mark.parametrize(("retries", "raised"), [(0, Retry), (1, IntegrityError)])
+def test_a_task_that_collides_with_a_deletion_is_run_once_more(monkeypatch, retries, raised):
+    def store():
+        Interface.objects.bulk_create([Interface(device_id=404, name="eth0")])
+
+    task = celery_make(set_as_current=False).task(store, name="test.store", shared=False)
+    task.push_request(id="1", args=(), kwargs={}, called_directly=False, retries=retries)
+    monkeypatch.setattr(type(task._get_current_object()), "apply_async", lambda *_, **__: None)
+    with pytest.raises(raised):
         task()
 
 

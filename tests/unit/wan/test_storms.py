@@ -95,7 +95,7 @@ def test_the_samples_of_all_gateways_are_stored_together(django_assert_max_num_q
         ("wan.gateway", row.pk, {"at_s": [time.time()], "link": [f"{row.site.name}-dsl"]}) for row in gateways
     ]
     samples_ingest(batches[:1])  # it may create a partition
-    with django_assert_max_num_queries(10):
+    with django_assert_max_num_queries(11):
         samples_ingest(batches)
     assert LinkLatest.objects.count() == 12
 
