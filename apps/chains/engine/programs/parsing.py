@@ -198,27 +198,30 @@ def _check(value: object, names: Collection[str]) -> Check:
     )
 
 
-def _collector(value: object, names: Collection[str], reload: Reload | None) -> str:
-    template = template_of("collector", value, [f"params.{name}" for name in names])
+def _lasting_template(
+    field: str, value: object, names: Collection[str], reload: Reload | None, subject: str
+) -> str:
+    """Return a template that is filled in only at the program's start, so that no reload may change it."""
+    template = template_of(field, value, [f"params.{name}" for name in names])
     used = {name.removeprefix("params.") for name in placeholders(template)}
-    if not used:
-        collector_of("collector", template, may_be_local=True)
     if reload and (live := used & reload.parameters):
-        raise InvalidInputError("reload.parameters", f"must not list {min(live)}, which names the collector")
+        raise InvalidInputError("reload.parameters", f"must not list {min(live)}, which names {subject}")
+    return template
+
+
+def _collector(value: object, names: Collection[str], reload: Reload | None) -> str:
+    template = _lasting_template("collector", value, names, reload, "the collector")
+    if not placeholders(template):
+        collector_of("collector", template, may_be_local=True)
     return template
 
 
 def _intercept_port(value: object, names: Collection[str], reload: Reload | None, attachment: str) -> str:
     if attachment != TWO_SIDED:
         raise InvalidInputError("intercept_port", f"needs the attachment {TWO_SIDED}")
-    template = template_of("intercept_port", str(value), [f"params.{name}" for name in names])
-    used = {name.removeprefix("params.") for name in placeholders(template)}
-    if not used:
+    template = _lasting_template("intercept_port", str(value), names, reload, "the intercepted port")
+    if not placeholders(template):
         port_of("intercept_port", template)
-    if reload and (live := used & reload.parameters):
-        raise InvalidInputError(
-            "reload.parameters", f"must not list {min(live)}, which names the intercepted port"
-        )
     return template
 
 
@@ -229,14 +232,9 @@ def _intercept_bypass(row: Mapping[str, Any], names: Collection[str], reload: Re
         raise InvalidInputError("intercept_bypass", "needs intercept_port")
     value = row["intercept_bypass"]
     text = as_text(value) if isinstance(value, list) else value
-    template = template_of("intercept_bypass", text, [f"params.{name}" for name in names])
-    used = {name.removeprefix("params.") for name in placeholders(template)}
-    if not used:
+    template = _lasting_template("intercept_bypass", text, names, reload, "bypassed servers")
+    if not placeholders(template):
         networks_of("intercept_bypass", template)
-    if reload and (live := used & reload.parameters):
-        raise InvalidInputError(
-            "reload.parameters", f"must not list {min(live)}, which names bypassed servers"
-        )
     return template
 
 
