@@ -95,6 +95,7 @@ CHANGED = (
     r"^tokens/.*\.last_used_at_s$",  # by these very requests
     r"^chains/nf-types/.*\.(profile|service|provenance)\b",  # built-in types follow the running version
     r"^(alarms|jobs|chains/nf-types)/\.results\[\]\.(title|description)$",  # display texts, which are not stored
+    r"^chains/nf-types/.*\.parameters\.properties\..*\.(title|description)$",  # likewise
     r"^chains/plans/.*\.overlaps\[\]$",  # likewise
     r"/desired-states/.*\.(revision|is_converged|word|apply_state|since)$",  # recomputed, and no agent runs here
 )
