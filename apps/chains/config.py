@@ -212,7 +212,7 @@ class Appliances(Section):
     port_fields = ("lan_interface", "wan_interface")
     labels = {"device": "Chain server"}
     steps = (
-        Step("Appliance", ["name", "kind", "nf_type"]),
+        Step("Appliance", ["name", "kind", "nf_type", "is_draining"]),
         Step("Interfaces", ["device", "lan_interface", "wan_interface"]),
         Step("Health probe", ["probe", "probe_source", "probe_destination", "probe_port", "probe_gateway"]),
     )

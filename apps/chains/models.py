@@ -191,6 +191,11 @@ class Appliance(models.Model):
     probe_gateway = models.GenericIPAddressField(
         "router's LAN address", protocol="IPv4", blank=True, null=True, help_text="Routers only."
     )
+    is_draining = models.BooleanField(
+        "drain",
+        default=False,
+        help_text="It gets no new connections while another instance is healthy.",
+    )
 
     class Meta:
         ordering = ("nf_type", "name")

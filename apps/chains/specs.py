@@ -16,6 +16,7 @@ from django.template.defaultfilters import pluralize
 from apps.chains.coverage import coverage_of, mode_of
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.analysis.pairs import decrements_ttl
+from apps.chains.engine.appliances import SPREADS
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
@@ -25,9 +26,10 @@ from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
-from apps.chains.engine.plane.operators import OperatorTable
+from apps.chains.engine.plane.operators import Operator, OperatorTable
 from apps.chains.engine.plane.return_path import Running, replies_to, return_number, return_table
-from apps.chains.engine.plane.segments import Segment, port_numbers, split_table
+from apps.chains.engine.plane.segments import port_numbers
+from apps.chains.engine.plane.stages import obstacle_of
 from apps.chains.engine.plane.steering import groups_of, switch_groups
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.streams.profile import reassembly_to_json
@@ -42,8 +44,8 @@ from apps.chains.formats.device_spec import (
     SplitSpec,
     Trace,
     mac_of,
-    segment_spec,
 )
+from apps.chains.formats.path_layout import Layout, layout_of
 from apps.chains.formats.plan_json import profile_to_json
 from apps.chains.mapping import FABRIC as FABRIC
 from apps.chains.mapping import instance_name, planned_chain, planned_routes, planned_table, rule_of
@@ -69,10 +71,10 @@ STACKING_SINCE: Final = (0, 9)
 REPLIES_SINCE: Final = (0, 10)
 RULE_SETS_SINCE: Final = (0, 10)
 STANDBY_SINCE = OTHER_INTERFACES_SINCE = SEGMENTS_SINCE = (0, 11)
-TRACKING_SINCE: Final = (0, 12)
+TRACKING_SINCE = STEERING_SINCE = (0, 12)
 _PARAMETERS_SINCE: Final = {
     **dict.fromkeys(("blocks_quic", "checks_backends", "collector", "drop_rules", "drop_severity"), (0, 11)),
-    "bypass": (0, 12),
+    **dict.fromkeys(("bypass", SPREADS), (0, 12)),
 }
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
@@ -123,14 +125,18 @@ class Installed:
     chain: Chain
     deployment: Deployment
     path: int
-    table: OperatorTable
+    layout: Layout
     names: tuple[str, ...]
     nfs: tuple[dict[str, Any], ...]
     split: SplitSpec | None
     matches: Sequence[tuple[Rule, Mapping[str, Any]]] = ()
     is_return: bool = False
-    segments: tuple[Segment, ...] = ()
     is_current: bool = True  # no agent of it is older than ``SEGMENTS_SINCE``
+
+    @property
+    def table(self) -> OperatorTable:
+        """Its operators, cut into segments."""
+        return self.layout.table
 
     def name_of(self, server: Device) -> str:
         """Return what the operator table calls one of its servers."""
@@ -177,6 +183,7 @@ def classifier_spec(device: Device) -> dict[str, Any]:
         paths=tuple(
             replace(
                 _path_spec(row, fabric, device),
+                obstacle=_obstacle(row, point, device),
                 **bulk_to_json(
                     row.table, row.nfs, offloads_flows=point.offloads_flows, is_current=row.is_current
                 ),
@@ -190,6 +197,16 @@ def classifier_spec(device: Device) -> dict[str, Any]:
         trace=Trace(traced.path or 0, traced.trace_nonce) if traced else None,
     )
     return write_record(spec)
+
+
+def _obstacle(row: Installed, point: AttachmentPoint, device: Device) -> str:
+    """Return why a chain's packets must pass user space, for an agent that reports it."""
+    if row.is_return or device.is_agent_older(STEERING_SINCE):
+        return ""
+    if not point.offloads_flows:
+        return "flow offload is off at the attachment point"
+    index, cause = obstacle_of(planned_table(row.deployment.plan), row.nfs, local_server(row.deployment))
+    return cause if index is None else f"{row.names[index]} {cause}"
 
 
 def _rule_specs(rows: Iterable[Installed]) -> tuple[RuleSpec, ...]:
@@ -412,35 +429,66 @@ def _installed(rows: Any, device: Device) -> list[Installed]:
     devices = Device.objects.filter(Q(pk__in=machines) | Q(standby_for__in=machines)) if ordered else ()
     older = {each.standby_for_id or each.pk for each in devices if each.is_agent_older(SEGMENTS_SINCE)}
     older |= {machines[pk] for pk in older}
+    steers = bool(ordered) and steers_in_kernel(device)
     return [
-        one for row in ordered for one in _directions(row, types, older.isdisjoint(row.device_ids.values()))
+        one
+        for row in ordered
+        for one in _directions(
+            row, types, older.isdisjoint(row.device_ids.values()), local_server(row) if steers else ""
+        )
     ]
 
 
-def _directions(row: Deployment, types: Mapping[str, str], is_current: bool) -> Iterator[Installed]:
-    """Yield a deployment's way there, and its way back if it has one."""
-    chain, path = planned_chain(row.plan), row.chain.path or 0
-    ports = port_numbers(chain, row.appliances)
-    nfs = tuple(
-        _nf_settings(nf, types.get(nf.type, ""), row.appliances.get(nf.name, ()))
+def steers_in_kernel(device: Device) -> bool:
+    """Whether a machine's kernel steers packets through the NFs on it; see ``plane/stages``."""
+    is_able = is_combined(device) and not device.is_agent_older(STEERING_SINCE)
+    return is_able and attachment_of(device.principal(CLASSIFIER_ROLE)).offloads_flows
+
+
+def local_server(row: Deployment) -> str:
+    """Return the server of a deployment that is its classifier's machine; empty if none is."""
+    ids: dict[str, int] = row.device_ids
+    return next((name for name, pk in ids.items() if name != CLASSIFIER and pk == ids[CLASSIFIER]), "")
+
+
+def nf_settings(
+    chain: EngineChain, appliances: Mapping[str, Any], types: Mapping[str, str]
+) -> tuple[dict[str, Any], ...]:
+    """Return what the specs of a chain's NFs and paths are made of. ``types``: implementations by slug."""
+    ports = port_numbers(chain, appliances)
+    return tuple(
+        _nf_settings(nf, types.get(nf.type, ""), appliances.get(nf.name, ()))
         | reassembly_to_json(nf)
-        | {"port": ports.get(index, 0)}
+        | {"port": ports.get(index, 0), "attachment": nf.attachment}
         for index, nf in enumerate(chain.nfs)
     )
+
+
+def _directions(
+    row: Deployment, types: Mapping[str, str], is_current: bool, local: str
+) -> Iterator[Installed]:
+    """Yield a deployment's way there, and its way back if it has one. ``local``: as for ``layout_of``."""
+    chain, path = planned_chain(row.plan), row.chain.path or 0
+    nfs = nf_settings(chain, row.appliances, types)
     names = tuple(nf.name for nf in chain.nfs)
-    forward, segments = split_table(planned_table(row.plan), ports)
+    forward = planned_table(row.plan)
     split = split_spec(row.plan, chain, is_current=is_current)
     there = Installed(
-        row.chain, row, path, forward, names, nfs, split, segments=segments, is_current=is_current
+        row.chain,
+        row,
+        path,
+        layout_of(forward, forward, nfs, local),
+        names,
+        nfs,
+        split,
+        is_current=is_current,
     )
     rule = rule_of(row.chain, row.plan)
     yield replace(there, matches=matches_of(rule, chain, types, is_return=False))
     if table := return_table(chain, *(root for root, _ in planned_routes(row.plan))):
         matches = matches_of(rule, chain, types, is_return=True)
-        table, segments = split_table(table, ports)
-        yield replace(
-            there, path=return_number(path), table=table, matches=matches, is_return=True, segments=segments
-        )
+        layout = layout_of(table, forward, nfs, local)
+        yield replace(there, path=return_number(path), layout=layout, matches=matches, is_return=True)
 
 
 def _nf_settings(nf: NfInstance, implementation: str, instances: Sequence[object]) -> dict[str, Any]:
@@ -479,7 +527,9 @@ def _ports(switch_id: int) -> dict[int, str]:
 
 
 def _nf_spec(row: Installed, index: int, route: int) -> NfSpec:
-    settings = {name: value for name, value in row.nfs[index].items() if name != "may_reply"}
+    settings = {
+        name: value for name, value in row.nfs[index].items() if name not in ("may_reply", "attachment")
+    }
     if settings["type"] == "nat":
         settings["params"] = settings["params"] | pool_params(row.split, route, len(row.table.entries))
     return NfSpec(
@@ -488,6 +538,7 @@ def _nf_spec(row: Installed, index: int, route: int) -> NfSpec:
         indexes={row.deployment.epoch: index},
         return_path=row.path if row.is_return else 0,
         route=route,
+        is_steered=index in row.layout.steered_nfs and "appliances" in settings,
         **settings,
     )
 
@@ -507,17 +558,22 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> PathSpec:
         raise InvalidInputError(
             "", f"update the agent of {device.name}: the NF {repliers[0]} replies to senders"
         )
-    if row.segments and device.is_agent_older(SEGMENTS_SINCE):
+    if row.layout.segments and device.is_agent_older(SEGMENTS_SINCE):
         raise InvalidInputError("", f"update the agent of {device.name} to use an appliance or a proxy")
     names = _names(row, device)
     macs = {names[name]: fabric.mac_of(name, pk) for name, pk in row.deployment.device_ids.items()}
     groups = groups_of(row.table, row.path, row.deployment.epoch) if fabric.replicates(row.deployment) else ()
+    steered = row.layout.steered
+
+    def renamed(operators: Iterable[Operator]) -> tuple[Operator, ...]:
+        return tuple(replace(one, server=names[one.server]) for one in operators)
+
     return PathSpec(
         path=row.path,
         epoch=row.deployment.epoch,
         chain=row.chain.name,
         first=row.table.first,
-        operators=tuple(replace(one, server=names[one.server]) for one in row.table.operators),
+        operators=renamed(row.table.operators),
         peers={name: mac_of(f"peers.{name}", mac) for name, mac in sorted(macs.items()) if mac},
         groups={group.operator: mac_of("groups", group.mac) for group in groups},
         timeout_us=TIMEOUT_US,
@@ -525,7 +581,8 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> PathSpec:
         split=row.split,
         keeps_awake=row.deployment.plan.content.get("keeps_awake", False),
         may_reply=bool(repliers),
-        segments=tuple(segment_spec(one, row.nfs) for one in row.segments),
+        segments=row.layout.segments,
+        steered=steered and replace(steered, operators=renamed(steered.operators)),
     )
 
 

@@ -1,16 +1,39 @@
-"""Bulk TCP through a bridged firewall in a chain, in turn with the same one cabled directly.
+"""Bulk TCP through a bridged firewall in a chain, in turn with the same one cabled directly; and two active ones.
 
 Alone: ``python -m tests.benchmarks.chains_appliances [--quick]``. All interfaces keep their default offloads.
 """
 
+import contextlib
+import socket
 import sys
+import time
+from statistics import median
 
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
-from tests.benchmarks.chains_bulk import NARROW_MTU, compared_rows, isolated, latency_us, served_box, transfer
+from tests.benchmarks.chains_bulk import (
+    NARROW_MTU,
+    compared_rows,
+    isolated,
+    latency_us,
+    median_row,
+    move_port,
+    served_box,
+    transfer,
+)
 from tests.device.chains.agent.appliances.bed import Machine, appliance, between
+from tests.device.chains.agent.attachment.box import SERVER
 from tests.device.in_namespace import ip
 
-GOAL_GBPS = 2.0
+SHARE_GOAL, ADDED_GOAL_US, SPREAD_GOAL = 0.8, 30.0, 1.8
+LIMIT, CONNECTIONS, NEW_FLOWS = "200mbit", 32, 300
+# Name -> whether flows are offloaded, and the fabric's MTU.
+CASES = {
+    "appliance: bridge": (True, None),
+    "appliance: bridge, in user space": (False, None),
+    "appliance: bridge, in user space without a jumbo fabric": (False, NARROW_MTU),
+}
 
 
 def appliance_rows(options: BenchOptions) -> list[Row]:
@@ -20,23 +43,80 @@ def appliance_rows(options: BenchOptions) -> list[Row]:
 
 def _measure(options):
     rows, rounds = [], 1 if options.quick else 3
-    with served_box(is_router=False) as cabled, Machine("peer").cabled_directly():
-        cabled.wait_passes()
-        for name, mtu in (
-            ("appliance: bridge", None),
-            ("appliance: bridge, without a jumbo fabric", NARROW_MTU),
-        ):
+    with _cabled() as cabled:
+        for name, (is_offloaded, mtu) in CASES.items():
             with served_box(is_router=False) as box:
                 for fabric in ("fabric0", "fabric1") if mtu else ():
                     ip(f"link set {fabric} mtu {mtu}")
-                box.deploy(between(appliance()), appliances={"box": [Machine("one").spec]})
+                instances = {"box": [Machine("one").spec]}
+                box.deploy(between(appliance()), appliances=instances, offloads_flows=is_offloaded)
                 box.wait_passes()
-                runs = [
-                    (*transfer(box, *flags), *transfer(cabled, *flags)) for flags in [(), ("-R",)] * rounds
-                ]
-                rows += compared_rows(name, "cabled directly", runs, None, None if mtu else GOAL_GBPS)
-                rows.append(Row(f"{name}, added latency", latency_us(box) - latency_us(cabled), "us"))
-    return rows
+                rows += _rows(name, box, cabled, rounds, has_goals=is_offloaded)
+    return rows + _spread_rows(rounds)
+
+
+@contextlib.contextmanager
+def _cabled():
+    """Yield hosts whose cables end in the appliance itself."""
+    with served_box(is_router=False) as box:
+        machine = Machine("peer")
+        machine.unplug()
+        for side in ("lan", "wan"):
+            move_port(f"{side}0", machine.space, side)
+            with inside_network(machine.space):
+                ip(f"link set {side} master br0")
+        box.wait_passes()
+        yield box
+
+
+def _rows(name, box, cabled, rounds, *, has_goals):
+    runs = [(*transfer(box, *flags), *transfer(cabled, *flags)) for flags in [(), ("-R",)] * rounds]
+    added_us = [latency_us(box) - latency_us(cabled) for _ in range(rounds)]
+    return [
+        *compared_rows(name, "cabled directly", runs, SHARE_GOAL if has_goals else None),
+        median_row(f"{name}, added latency", added_us, "us", ADDED_GOAL_US if has_goals else None),
+        Row(f"{name}, added latency of a new flow", _first_packet_us(box) - _first_packet_us(cabled), "us"),
+    ]
+
+
+def _first_packet_us(box):
+    with inside_network(box.server):
+        receiver = socket.socket(type=socket.SOCK_DGRAM)
+    times_us = []
+    with receiver, inside_network(box.client):
+        receiver.bind((SERVER, 0))
+        receiver.settimeout(5)
+        for _ in range(NEW_FLOWS):
+            with socket.socket(type=socket.SOCK_DGRAM) as sender:
+                sender.connect(receiver.getsockname())
+                time.sleep(0.001)
+                began_ns = time.monotonic_ns()
+                sender.send(bytes(64))
+                receiver.recv(64)
+                times_us.append((time.monotonic_ns() - began_ns) / 1000)
+    return median(times_us)
+
+
+@contextlib.contextmanager
+def _limited(*names):
+    with served_box(is_router=False) as box:
+        machines = list(map(Machine, names))
+        for machine in machines:
+            with inside_network(machine.space):
+                run_command(f"tc qdisc add dev wan root tbf rate {LIMIT} burst 128k latency 20ms".split())
+        chain = between(appliance(spreads_connections=True))
+        box.deploy(chain, appliances={"box": [one.spec for one in machines]})
+        box.wait_passes()
+        yield box
+
+
+def _spread_rows(rounds):
+    flags = "-P", str(CONNECTIONS)
+    with _limited("one") as single, _limited("one", "two") as both:
+        runs = [(*transfer(both, *flags), *transfer(single, *flags)) for _ in range(rounds)]
+    return compared_rows(
+        f"appliance: two bridges of {LIMIT}/s, {CONNECTIONS} connections", "one", runs, SPREAD_GOAL
+    )
 
 
 if __name__ == "__main__":

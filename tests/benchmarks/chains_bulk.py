@@ -127,13 +127,13 @@ def _ratio_rows(name, peer_name, box, peer, rounds, goal):
     return compared_rows(name, peer_name, runs, goal)
 
 
-def compared_rows(name, peer_name, runs, goal, goal_gbps=None):
+def compared_rows(name, peer_name, runs, goal):
     """Return the rows of runs, each with our Gbit/s and cores per Gbit/s, then the peer's."""
     rates, costs, peer_rates, peer_costs = zip(*runs, strict=True)
     ratios = [ours / theirs for ours, theirs in zip(rates, peer_rates, strict=True)]
     peer = {"peer_gbps": median(peer_rates), "peer_cores_per_gbps": median(peer_costs)}
     return [
-        median_row(name, rates, "Gbit/s", goal_gbps, "higher", cores_per_gbps=median(costs)),
+        median_row(name, rates, "Gbit/s", None, "higher", cores_per_gbps=median(costs)),
         median_row(f"{name} / {peer_name}", ratios, "ratio", goal, "higher", **peer),
     ]
 
@@ -154,6 +154,12 @@ def served_box(*, is_router):
         finally:
             server.kill()
             server.wait()
+
+
+def move_port(name, namespace, new_name):
+    """Plug the cable of an interface into another namespace."""
+    command = f"ip link set {name} netns /proc/self/fd/{namespace} name {new_name} up"
+    run_command(command.split(), pass_fds=[namespace])
 
 
 def _rows(name, box, kernel, rounds, share_goal):

@@ -1,6 +1,7 @@
-"""Latency of real programs in parallel against in sequence, and which of the two the planner chooses.
+"""Latency of real programs in parallel, in sequence and cabled in a row, and which plan the planner chooses.
 
-The two graphs take turns with the same processes. The planner has the costs of a self-test, as in the portal.
+The two graphs take turns with the same processes. The planner has the costs of a self-test, as in the portal. The
+cabled peer has no firewall, and counts with the better of pinned and unpinned.
 """
 
 import contextlib
@@ -17,32 +18,31 @@ from unittest.mock import patch
 from apps.chains.agent.hosts.programs.installed import device_manifests
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance, Server
-from apps.chains.engine.hybrid import Copy, Nf, Parallel, Plan
+from apps.chains.engine.hybrid import Copy, Nf, Parallel, Plan, Series
 from apps.chains.engine.planning.planner import hybridize
-from apps.chains.services.calibration import Tried
+from apps.chains.services.calibration import KERNEL_CONSTANTS, KERNEL_HOP, Tried, with_kernel_hops
 from nfvportal.server.bench.rows import BenchOptions, Row
-from tests.benchmarks.chains_bulk import SIGNATURES, isolated, median_row, served_box
+from tests.benchmarks.chains_bulk import SIGNATURES, isolated, median_row
+from tests.benchmarks.chains_programs import cabled, wait_for_form, wire_box
 from tests.benchmarks.web_traffic import REQUEST_BYTES, request_latency_us, web_rules
 from tests.support.foreign import missing_tool
 from tests.support.rack import SERVERS
 
 PAPER_SAVING_PERCENT = 37.7
 RULE_COUNT = 10_000
-ROUNDS, QUICK_ROUNDS = 16, 6
+SEQUENCE_GOAL = 1.1
+ROUNDS, QUICK_ROUNDS = 12, 4
 CONNECTIONS = 6
 # The types of a chain, and how many cores the machine may use.
+PAIR = "suricata_inline_ids", "suricata_ips"
 CASES = (
-    (("suricata_inline_ids", "suricata_ips"), 2),
-    (("suricata_inline_ids", "suricata_inline_ids", "suricata_ips"), 2),
+    (PAIR, 2),
+    (("firewall", *PAIR), 2),
+    (("suricata_inline_ids", *PAIR), 2),
+    (PAIR, 1),
     (("ids", "suricata_ips"), 2),
-    (("suricata_inline_ids", "suricata_ips"), 1),
-    (
-        ("suricata_ips", "suricata_ips"),
-        2,
-    ),  # never planned in parallel: the second would see what the first drops
     (("suricata_ids", "suricata_ips"), 2),
     (("ndpi", "suricata_ips"), 2),
-    (("ndpi", "suricata_ids"), 2),
 )
 
 
@@ -78,54 +78,92 @@ def _programs_folder() -> Iterator[None]:
 
 def _nf(index: int, slug: str) -> NfInstance:
     nf_type = CATALOGUE.get(slug) or device_manifests()[slug].nf_type
-    params = {"ids": {"signatures": SIGNATURES}, "ndpi": {}}.get(slug, {"rule_files": [f"{index}.rules"]})
+    fixed = {"ids": {"signatures": SIGNATURES}, "ndpi": {}, "firewall": {"default": "allow"}}
+    params = fixed.get(slug, {"rule_files": [f"{index}.rules"]})
     return NfInstance(
         f"nf-{index}", slug, nf_type.profile, nf_type.service, params, attachment=nf_type.attachment
     )
 
 
+def _planned(chain: Chain, cores: int, tried: Tried) -> Plan:
+    chain, constants = tried.chain(chain), tried.constants
+    if KERNEL_HOP in tried.figures and all(nf.type != "ids" for nf in chain.nfs):
+        chain, constants = with_kernel_hops(chain, tried.figures[KERNEL_HOP]), KERNEL_CONSTANTS
+    plan = hybridize(chain, [Server(SERVERS[0], cores)], constants)
+    assert isinstance(plan, Plan), plan
+    return plan
+
+
 def _rows(slugs: Sequence[str], cores: int, tried: Tried, rounds: int) -> list[Row]:
     name = f"parallel: {' + '.join(slugs)}, {cores} {'core' if cores == 1 else 'cores'}"
     chain = Chain("tested", tuple(_nf(*one) for one in enumerate(slugs)), 500, REQUEST_BYTES)
-    plan = hybridize(tried.chain(chain), [Server(SERVERS[0], cores)], tried.constants)
-    assert isinstance(plan, Plan), plan
-    sequence_us, parallel_us = _latencies_us(chain, rounds)
-    savings = [100 * (1 - one / other) for one, other in zip(parallel_us, sequence_us, strict=True)]
+    programs = [(nf.type, nf.params) for nf in chain.nfs if nf.type != "firewall"]
+    has_peer = tuple(slug for slug, _ in programs) == PAIR and cores > 1
+    plan = _planned(chain, cores, tried)
+    with cabled(programs) if has_peer else contextlib.nullcontext() as peer:
+        sequence_us, parallel_us, *peers_us = _latencies_us(chain, rounds, peer)
     # What the planner runs in parallel must gain its margin.
     goal = 100 * plan.constants.margin_ratio if plan.obligations else None
     predicted = round(100 * (1 - plan.prediction.p50_us / plan.sequential.p50_us), 1)
-    return [
+    rows = [
         Row(f"{name}, latency in sequence", median(sequence_us), "us", n=rounds),
         Row(f"{name}, latency in parallel", median(parallel_us), "us", n=rounds),
         median_row(
             f"{name}, latency saved",
-            savings,
+            _savings(parallel_us, sequence_us),
             "%",
             goal,
             "higher",
             predicted=predicted,
-            paper_up_to=PAPER_SAVING_PERCENT,
         ),
         Row(f"{name}, pairs that the planner runs in parallel", len(plan.obligations), "count"),
     ]
-
-
-def _latencies_us(chain: Chain, rounds: int) -> tuple[list[float], list[float]]:
-    """Return each round's latency in sequence, and with all NFs in parallel."""
-    branches = tuple(Nf(index, SERVERS[0]) for index in range(len(chain.nfs)))
-    sequence_us: list[float] = []
-    parallel_us: list[float] = []
-    turns = [
-        (None, sequence_us),
-        (Parallel(branches, (Copy.SHARED,) * len(branches), SERVERS[0]), parallel_us),
+    if not has_peer:
+        return rows
+    cabled_us = min(peers_us, key=median)
+    ratios = [ours / theirs for ours, theirs in zip(sequence_us, cabled_us, strict=True)]
+    detail = dict(zip(("unpinned_us", "pinned_us"), map(median, peers_us), strict=True))
+    return [
+        *rows,
+        median_row(f"{name}, latency cabled", cabled_us, "us", **detail),
+        median_row(f"{name}, sequence / cabled", ratios, "ratio", SEQUENCE_GOAL),
+        median_row(
+            f"{name}, parallel, below cabled",
+            _savings(parallel_us, cabled_us),
+            "%",
+            PAPER_SAVING_PERCENT,
+            "higher",
+        ),
     ]
-    with served_box(is_router=False) as box:
-        box.deploy(chain)
-        box.wait_passes()
+
+
+def _savings(times_us: Sequence[float], others_us: Sequence[float]) -> list[float]:
+    return [100 * (1 - one / other) for one, other in zip(times_us, others_us, strict=True)]
+
+
+def _latencies_us(chain: Chain, rounds: int, peer) -> list[list[float]]:
+    """Return each round's latency in sequence, with all but a firewall in parallel, and of the peer in both ways."""
+    leaves = [Nf(index, SERVERS[0]) for index in range(len(chain.nfs))]
+    first = int(chain.nfs[0].type == "firewall")
+    block = Parallel(tuple(leaves[first:]), (Copy.SHARED,) * len(leaves[first:]), SERVERS[0])
+    roots, found, deployed = [None, Series((leaves[0], block)) if first else block], [[], [], [], []], None
+    with wire_box() as box:
         for number in range(rounds):
-            for root, times_us in reversed(turns) if number % 2 else turns:
-                box.deploy(chain, root=root, waits_for_samples=False)
-                box.wait_passes()
-                times_us.append(request_latency_us(box, CONNECTIONS, seed=number))
+            for turn in (1, 0) if number % 2 else (0, 1):
+                if turn != deployed:
+                    box.deploy(chain, root=roots[deployed := turn])
+                    wait_for_form(box)
+                    box.wait_passes()
+                found[turn].append(request_latency_us(box, CONNECTIONS, seed=number))
+            for is_pinned in (False, True) if peer else ():
+                _pin(peer.programs, is_pinned)
+                found[2 + is_pinned].append(request_latency_us(peer, CONNECTIONS, seed=number))
         assert not box.events("chains.nf_restarted")
-    return sequence_us, parallel_us
+    return found
+
+
+def _pin(programs: Sequence[subprocess.Popen], is_pinned: bool) -> None:
+    cpus = sorted(os.sched_getaffinity(0))
+    for number, program in enumerate(programs):
+        for task in Path(f"/proc/{program.pid}/task").iterdir():
+            os.sched_setaffinity(int(task.name), cpus[number :: len(programs)] if is_pinned else cpus)

@@ -12,21 +12,23 @@ import tempfile
 import time
 from collections import Counter
 from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 from unittest.mock import patch
 
 from apps.chains.agent.hosts.programs.launch import launch, write_files
 from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Argument
-from nfvportal.datapath.linux.syscalls import inside_network, offloads_off, offloads_on
+from nfvportal.datapath.linux.syscalls import inside_network, new_network, offloads_off, offloads_on
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
-from tests.benchmarks.chains_bulk import compared_rows, isolated, served_box, transfer
+from tests.benchmarks.chains_bulk import compared_rows, isolated, move_port, served_box, transfer
 from tests.benchmarks.download_mix import RULES, Downloads
 from tests.device.chains.agent.programs.program_chain import program_chain
 from tests.device.in_namespace import ip
 from tests.support.foreign import missing_tool
+from tests.support.waiting import wait_until
 
-SHARE_GOAL, MIX_GOAL = 0.8, 2.0
+SHARE_GOAL, MIX_GOAL = 0.9, 2.0
 # NICs have GRO on by default. A chain can use it; Suricata alone needs it off.
 RECEIVING = {"without GRO": False, "with GRO": True}
 OWN_BYPASS = (
@@ -66,7 +68,7 @@ def rule_files():
 
 
 @contextlib.contextmanager
-def _wire_box(*, has_gro=False):
+def wire_box(*, has_gro=False):
     """Yield a machine whose hosts send packets as they are on a wire: Suricata alone cannot forward longer ones."""
     with served_box(is_router=False) as box:
         for host, name in ((box.client, "lan0"), (box.server, "wan0")):
@@ -78,32 +80,59 @@ def _wire_box(*, has_gro=False):
 
 
 @contextlib.contextmanager
+def cabled(programs, *settings):
+    """Yield hosts between which Suricatas are cabled in a row, each configured as in a chain and with two threads.
+
+    Args:
+        programs: pairs of a type and its parameters.
+    """
+    with wire_box() as box, contextlib.ExitStack() as resources:
+        spaces, box.programs = [new_network() for _ in programs], []
+        move_port("lan0", spaces[0], "in")
+        move_port("wan0", spaces[-1], "out")
+        for one, following in pairwise(spaces):
+            ip("link add first type veth peer name second")
+            for name, space, port in (("first", one, "out"), ("second", following, "in")):
+                offloads_off(name)
+                move_port(name, space, port)
+        for space, (slug, params) in zip(spaces, programs, strict=True):
+            manifest, directory = (
+                shipped_manifests()[slug],
+                Path(resources.enter_context(tempfile.TemporaryDirectory())),
+            )
+            capture = manifest.files["capture.yaml"].replace("ring-size: 64", "ring-size: 2048")
+            manifest, params = (
+                replace(manifest, files={**manifest.files, "capture.yaml": capture}),
+                manifest.checked(params),
+            )
+            command = [
+                *manifest.command,
+                *(Argument(word) for setting in settings for word in ("--set", setting)),
+            ]
+            write_files(manifest, params, directory)
+            with inside_network(space):
+                box.programs.append(resources.enter_context(launch(manifest, command, params, directory)))
+            resources.callback(box.programs[-1].kill)
+        box.program_log = lambda: directory / EVENTS_FILE
+        box.wait_passes()
+        yield box
+
+
 def _alone(params, *settings):
-    """Yield a machine where Suricata, configured as in a chain, joins the two interfaces with a thread for each."""
-    manifest = shipped_manifests()["suricata_ips"]
-    capture = manifest.files["capture.yaml"].replace("ring-size: 64", "ring-size: 2048")
-    manifest, params = (
-        replace(manifest, files={**manifest.files, "capture.yaml": capture}),
-        manifest.checked(params),
-    )
-    command = [*manifest.command, *(Argument(word) for setting in settings for word in ("--set", setting))]
-    with _wire_box() as box, tempfile.TemporaryDirectory() as directory:
-        ip("link set lan0 name in up")
-        ip("link set wan0 name out up")
-        write_files(manifest, params, Path(directory))
-        box.program_log = lambda: Path(directory, EVENTS_FILE)
-        with launch(manifest, command, params, Path(directory)) as process:
-            try:
-                box.wait_passes()
-                yield box
-            finally:
-                process.kill()
+    return cabled([("suricata_ips", params)], *settings)
+
+
+def wait_for_form(box):
+    """Wait until a chain that the kernel can steer has taken that path."""
+    count = sum(bool(path["steered"]) for path in box.stored_spec()["paths"])
+    wait_until(lambda: sum(map(bool, box.column("kernel_stages"))) == count, "it has its form")
 
 
 @contextlib.contextmanager
 def _chained(chain, *, has_gro=False):
-    with _wire_box(has_gro=has_gro) as box:
+    with wire_box(has_gro=has_gro) as box:
         box.deploy(chain)
+        wait_for_form(box)
         box.wait_passes()
         yield box
         assert not box.events("chains.nf_restarted")

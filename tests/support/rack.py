@@ -18,9 +18,9 @@ from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import Operator, OperatorKind, OperatorTable, operator_table_to_json
 from apps.chains.engine.plane.return_path import return_number, return_table
-from apps.chains.engine.plane.segments import port_numbers, split_table
+from apps.chains.engine.plane.segments import port_numbers
 from apps.chains.engine.streams.profile import reassembly_to_json
-from apps.chains.formats.device_spec import segment_spec
+from apps.chains.formats.path_layout import layout_of
 from nfvportal.common.inputs.records import write_record
 from nfvportal.datapath.plane.jit.builds import wait_until_ready
 from nfvportal.lab.client import LabClient
@@ -41,6 +41,7 @@ class Run:
         root: of several routes a sequence, and ``split`` among the limits.
         params: settings of a function on a route, by index and route, where they are not the chain's.
         appliances: the instances of each, by NF name.
+        local: the server on the classifier's machine, if the kernel is to steer packets through its NFs.
     """
 
     def __init__(
@@ -53,8 +54,10 @@ class Run:
         has_replies: bool = False,
         params: Mapping[tuple[int, int], Mapping[str, Any]] = MappingProxyType({}),
         appliances: Mapping[str, Any] = MappingProxyType({}),
+        local: str = "",
         **limits: Any,
     ) -> None:
+        self.local = local
         self.chain, self.appliances, self.ports = chain, appliances, port_numbers(chain, appliances)
         roots = (root,) if isinstance(root, Nf | Series | Parallel) else root
         self.table = compile_plan(chain, *roots)
@@ -72,17 +75,22 @@ class Run:
                 "params": nf.params,
                 "writes": sorted(nf.profile.writes),
                 "port": self.ports.get(index, 0),
+                "attachment": nf.attachment,
                 **reassembly_to_json(nf),
             }
             for index, nf in enumerate(self.chain.nfs)
         ]
 
     def _table_spec(self, table: OperatorTable) -> dict[str, Any]:
-        table, segments = split_table(table, self.ports)
+        layout = layout_of(table, self.table, self.settings(), self.local)
         return {
-            **operator_table_to_json(table),
-            "segments": [write_record(segment_spec(one, self.settings())) for one in segments],
+            **operator_table_to_json(layout.table),
+            "segments": list(map(write_record, layout.segments)),
+            "steered": layout.steered and write_record(layout.steered),
         }
+
+    def is_steered(self, index: int) -> bool:
+        return index in layout_of(self.table, self.table, self.settings(), self.local).steered_nfs
 
     def path_spec(self) -> dict[str, Any]:
         """Return the path as devices get it."""
@@ -199,6 +207,7 @@ class Rack:
                         "indexes": {},
                         "port": run.ports.get(index, 0),
                         "appliances": run.appliances.get(nf.name),
+                        "is_steered": run.is_steered(index),
                         **reassembly_to_json(nf),
                     },
                 )

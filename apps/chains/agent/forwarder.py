@@ -187,7 +187,7 @@ class Forwarder:
     def _state(self) -> dict[str, Any]:
         has_groups = any(run.spec.groups for run in self._device.runs.values())
         return {
-            "epochs": sorted([path, epoch] for path, epoch in self._device.runs),
+            "epochs": sorted([run.spec.path, run.spec.epoch] for run in self._device.planned_runs),
             "counters": dict(self._device.counters),
             "mirror": "groups of the fabric" if has_groups else "user space",
             "fabric_dropped": self._fabric.dropped if self._fabric is not None else 0,

@@ -13,6 +13,7 @@ IMPLEMENTATIONS: Final = frozenset(APPLIANCES.values())
 # The attachment of an NF whose output is not matched with its input. It splits the chain, see ``plane/segments``.
 TWO_SIDED: Final = "two_sided"
 PROBES: Final = ("frame", "ping", "udp", "tcp", "carrier")
+SPREADS: Final = "spreads_connections"
 PARAMETERS: Final[dict[str, Any]] = {
     "type": "object",
     "properties": {
@@ -22,7 +23,13 @@ PARAMETERS: Final[dict[str, Any]] = {
             "description": "closed: block the chain's traffic. bypass: let it pass without the appliance.",
             "enum": ["closed", "bypass"],
             "default": "closed",
-        }
+        },
+        SPREADS: {
+            "type": "boolean",
+            "title": "Use all instances",
+            "description": "Spread connections over the healthy instances. For bridges without a declared profile.",
+            "default": False,
+        },
     },
 }
 _BARRIER_FLAGS: Final = frozenset({Flag.TERMINATES, Flag.GENERATES, Flag.BOTH_WAYS})

@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from ipaddress import ip_network
 from typing import Any, Final, NotRequired, TypedDict
 
-from apps.chains.engine.appliances import IMPLEMENTATIONS, PARAMETERS, TWO_SIDED
+from apps.chains.engine.appliances import BRIDGE, IMPLEMENTATIONS, PARAMETERS, SPREADS, TWO_SIDED
 from apps.chains.engine.chain import NFS_MAX, SERVERS_MAX, Chain, NfInstance, ServiceTime
 from apps.chains.engine.nfs.directions import with_directions
 from apps.chains.engine.nfs.foreign import FOREIGN, foreign_check
@@ -355,6 +355,8 @@ def _check_own_ports(definition: Definition, index: int, known: KnownType) -> No
         raise InvalidInputError("is_one_way", f"must be off: {nf['type']} needs the return traffic")
     if nf.get("is_mptcp_aware"):
         raise InvalidInputError(f"nfs[{index}].is_mptcp_aware", f"is not available for {nf['type']}")
+    if nf["params"].get(SPREADS) and (known.implementation, known.attachment) != (BRIDGE, TWO_SIDED):
+        raise InvalidInputError(f"nfs[{index}].params.{SPREADS}", "is for bridges without a declared profile")
     if known.implementation in IMPLEMENTATIONS and any(
         one["type"] == nf["type"] for one in definition["nfs"][:index]
     ):

@@ -2,8 +2,8 @@
 
 import json
 import re
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from typing import Annotated, Any, Final
 
@@ -12,8 +12,9 @@ from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, FlowMatch, read_match
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.plane.addresses import ChainAddress, addresses_from_json
-from apps.chains.engine.plane.bulk import TABLE_MIN, LongFrames, long_frame_fields
+from apps.chains.engine.plane.bulk import TABLE_MIN, LongFrames
 from apps.chains.engine.plane.operators import (
+    BRANCHES_MAX,
     OPERATORS_MAX,
     ROUTES_MAX,
     Operator,
@@ -22,7 +23,6 @@ from apps.chains.engine.plane.operators import (
     checked_table,
     operator_from_json,
 )
-from apps.chains.engine.plane.segments import Segment
 from apps.chains.engine.plane.shim import EPOCH_MAX, PATH_MAX
 from nfvportal.common.checks import flag_of, object_of, whole_of
 from nfvportal.common.errors import InvalidInputError
@@ -125,7 +125,13 @@ class SplitSpec:
 
 @dataclass(frozen=True, slots=True)
 class SegmentSpec:
-    """A part of a path, see ``plane/segments``. ``translates``: whether it has a NAT or a load balancer."""
+    """A part of a path, see ``plane/segments``.
+
+    Args:
+        translates: whether it has a NAT or a load balancer.
+        stage: its number if it is a stage, see ``plane/stages``; ``steps``: the operators of a row.
+        table_flows: if its flows may be offloaded, the size of its smallest table.
+    """
 
     entry: Annotated[int, _OPERATOR]
     exit: Annotated[int, _OPERATOR]
@@ -133,13 +139,20 @@ class SegmentSpec:
     translates: Annotated[bool, flag_of] = False
     long_frames: Annotated[LongFrames, member(LongFrames)] = LongFrames.SEGMENTS
     takes_pieces: Annotated[bool, flag_of] = False
+    stage: Annotated[int, _PORT, OMIT] = 0
+    steps: Annotated[
+        tuple[tuple[int, ...], ...], items(items(_OPERATOR, 1, BRANCHES_MAX), 0, NFS_MAX), OMIT
+    ] = ()
+    table_flows: Annotated[int, whole(0, 1 << 32), OMIT] = 0
 
 
-def segment_spec(segment: Segment, nfs: Sequence[Mapping[str, Any]]) -> SegmentSpec:
-    """Return the spec of a segment. ``nfs``: those of its whole chain, as for ``bulk_to_json``."""
-    met = [nfs[index] for index in segment.nf_indexes]
-    translates = any(nf["type"] in ("nat", "load_balancer") for nf in met)
-    return SegmentSpec(segment.entry, segment.exit, segment.port, translates, **long_frame_fields(met))
+@dataclass(frozen=True, slots=True)
+class SteeredSpec:
+    """The steered form of a path: the fields in which it differs."""
+
+    first: Annotated[int, _OPERATOR]
+    operators: Annotated[tuple[Operator, ...], items(operator_from_json, 1, OPERATORS_MAX)]
+    segments: Annotated[tuple[SegmentSpec, ...], items(record(SegmentSpec), 1, OPERATORS_MAX)]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -152,6 +165,8 @@ class PathSpec:
         split: needed with several routes.
         may_reply: whether one of its NFs may reply to senders.
         segments: empty unless it has a two-sided NF. It then has a single route.
+        steered: its second form, see ``plane/stages``.
+        obstacle: why its packets must pass user space. The classifier reports it, like its own reasons.
     """
 
     path: Annotated[int, _PATH]
@@ -168,6 +183,8 @@ class PathSpec:
     keeps_awake: Annotated[bool, flag_of] = False
     may_reply: Annotated[bool, flag_of, OMIT] = False
     segments: Annotated[tuple[SegmentSpec, ...], _rows(SegmentSpec, OPERATORS_MAX), OMIT] = ()
+    steered: Annotated[SteeredSpec | None, optional(record(SteeredSpec)), OMIT] = None
+    obstacle: Annotated[str, text(500), OMIT] = ""
     long_frames: Annotated[LongFrames, member(LongFrames)] = LongFrames.SEGMENTS
     is_offloadable: Annotated[bool, flag_of] = False
     takes_pieces: Annotated[bool, flag_of, OMIT] = False
@@ -179,6 +196,22 @@ class PathSpec:
         """Its operators by their IDs."""
         return checked_table(self.first, self.operators)
 
+    @cached_property
+    def steered_form(self) -> "PathSpec | None":
+        """Its second form. On the fabric that has an epoch of its own, which is far from those of plans."""
+        if (form := self.steered) is None:
+            return None
+        epoch = (self.epoch + EPOCH_MAX // 2) % EPOCH_MAX + 1
+        return replace(
+            self,
+            epoch=epoch,
+            first=form.first,
+            operators=form.operators,
+            segments=form.segments,
+            steered=None,
+            groups={},
+        )
+
     @property
     def entries(self) -> list[int]:
         """The operators to which the classifier sends: the first of each segment, or else of each route."""
@@ -186,8 +219,12 @@ class PathSpec:
 
     def check(self) -> None:
         """Require that segments, groups and buckets refer to the table."""
-        if any(not {one.entry, one.exit} <= self.table.by_id.keys() for one in self.segments):
+        if any(
+            not {one.entry, one.exit}.union(*one.steps) <= self.table.by_id.keys() for one in self.segments
+        ):
             raise InvalidInputError("segments", "must name operators of the path")
+        if self.steered_form:
+            self.steered_form.check()
         mirrors = {one.id for one in self.table.operators if one.kind is OperatorKind.MIRROR}
         if others := self.groups.keys() - mirrors:
             raise InvalidInputError(f"groups.{min(others)}", "must be the id of a mirror")
@@ -200,7 +237,10 @@ class PathSpec:
 
 @dataclass(frozen=True, slots=True)
 class ApplianceSpec:
-    """One instance of an appliance: the server's interfaces to it, and its health probe. A tap may lack a WAN side."""
+    """One instance of an appliance: the server's interfaces to it, and its health probe. A tap may lack a WAN side.
+
+    ``is_draining``: it gets no new connections while another instance is healthy.
+    """
 
     name: Annotated[str, text(64, 1)]
     lan_interface: Annotated[str, interface_of]
@@ -210,6 +250,7 @@ class ApplianceSpec:
     probe_destination: Annotated[str, or_empty(address(4)), OMIT] = ""
     probe_port: Annotated[int, _PORT, OMIT] = 0
     probe_gateway: Annotated[str, or_empty(address(4)), OMIT] = ""
+    is_draining: Annotated[bool, flag_of, OMIT] = False
 
     @property
     def interfaces(self) -> tuple[str, str]:
@@ -240,6 +281,7 @@ class NfSpec:
         may_drop, profile: of a plugin, as planned. Python packages are held to ``may_drop``.
         port: its number if it is two-sided, see ``plane/segments``.
         appliances: of an appliance, its instances on this server. The first healthy one is used.
+        is_steered: of an appliance, whether it is in a stage, see ``plane/stages``.
         live: the parameters that its program reloads without a restart.
         code: the server's copy of the package or manifest that it runs; empty for what is installed.
         home: the server's state folder; empty if nothing outlives the process.
@@ -259,6 +301,7 @@ class NfSpec:
     profile: Annotated[Mapping[str, Any] | None, optional(object_of), OMIT] = None
     port: Annotated[int, _PORT, OMIT] = 0
     appliances: Annotated[tuple[ApplianceSpec, ...], _rows(ApplianceSpec, INSTANCES_MAX), OMIT] = ()
+    is_steered: Annotated[bool, flag_of, OMIT] = False
     live: Annotated[frozenset[str], items(text(200), 0, 256, frozenset), OMIT] = frozenset()
     code: Annotated[str, text(4096), OMIT] = ""
     home: Annotated[str, text(4096), OMIT] = ""

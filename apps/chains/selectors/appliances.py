@@ -142,4 +142,6 @@ def _live_row(
         )
     if problem:
         return ApplianceRow(one, chain, "down", "failed", f"{problem}. {note}".strip())
-    return ApplianceRow(one, chain, "up", "active" if reported.get("active") == one.name else "standby", note)
+    if one.name in reported.get("in_use", [reported.get("active")]):
+        return ApplianceRow(one, chain, "up", "active", note)
+    return ApplianceRow(one, chain, "up", "draining" if held.get("is_draining") else "standby", note)

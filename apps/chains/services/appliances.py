@@ -27,7 +27,7 @@ from nfvportal.portal.inventory.services import Actor, fields_clean, validation_
 
 EDITABLE: Final = (
     "name", "nf_type", "kind", "device", "lan_interface", "wan_interface",
-    "probe", "probe_source", "probe_destination", "probe_port", "probe_gateway",
+    "probe", "probe_source", "probe_destination", "probe_port", "probe_gateway", "is_draining",
 )  # fmt: skip
 # Of each kind; the first is its default.
 _PROBES: Final = {

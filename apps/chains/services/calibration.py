@@ -38,6 +38,10 @@ from nfvportal.portal.inventory.models import Device
 RECENT_KEPT: Final = 15
 SAMPLES_MIN: Final = 5
 _LEAST_US: Final = 0.05
+# In a trial's figures, and in the content of a plan for the kernel's path.
+KERNEL_HOP: Final = "kernel_hop_us"
+# There, nothing crosses the fabric, and no process collects the results of a block.
+KERNEL_CONSTANTS: Final = CostConstants(hop_us=_LEAST_US, local_hop_us=0.0)
 # Up to so many local hops beyond its service time, a function is just rested.
 _RESTED_HOPS: Final = 2
 
@@ -52,6 +56,7 @@ class Measured:
         by_server_us: the same by its name and the server it runs on.
         operators_us: operator id -> median of its time, without the queue before it.
         latency_us_p50, latency_us_p99: through the whole chain.
+        is_steered: whether the kernel steers its packets through stages.
     """
 
     rate_pps: float | None
@@ -60,6 +65,7 @@ class Measured:
     operators_us: dict[int, float]
     latency_us_p50: float | None
     latency_us_p99: float | None
+    is_steered: bool = False
 
 
 def active_deployment(name: str) -> Deployment | None:
@@ -106,6 +112,7 @@ def measured_of(row: Deployment) -> Measured:
         operators_us,
         _median([sample.latency_us_p50 for sample in samples]),
         _median([sample.latency_us_p99 for sample in samples]),
+        any(sample.counters.get("kernel_stages") for sample in samples),
     )
 
 
@@ -208,13 +215,28 @@ def chain_as_measured(row: Deployment, measured: Measured) -> EngineChain:
     return replace(chain, nfs=nfs, rate_pps=measured.rate_pps or chain.rate_pps)
 
 
-def constants_now(name: str) -> CostConstants:
-    """Return what plumbing costs: measured on the chain's own deployment, else on any, else by the servers' trials."""
+def with_kernel_hops(chain: EngineChain, hop_us: float) -> EngineChain:
+    """Return a chain on the kernel's path: programs and appliances are a hop away, and other NFs are offloaded."""
+    return replace(
+        chain, nfs=tuple(replace(nf, local_hop_us=hop_us * bool(nf.attachment)) for nf in chain.nfs)
+    )
+
+
+def constants_now(name: str, *, is_steered: bool = False) -> CostConstants:
+    """Return what plumbing costs: measured on the chain's own deployment, else on any, else by the servers' trials.
+
+    Args:
+        is_steered: on the kernel's path, where no process stands between the NFs. Neither path tells of the other.
+    """
     row = active_deployment(name)
     if row is None:
         others = Deployment.objects.filter(is_active=True, status="live").select_related("chain", "plan")
         row = others.order_by("-live_at").first()
-    return tried_now().constants if row is None else calibrate(row, measured_of(row))
+    if row and is_steered == (KERNEL_HOP in row.plan.content):
+        measured = measured_of(row)
+        if row.chain.name == name or measured.is_steered == is_steered:
+            return calibrate(row, measured)
+    return KERNEL_CONSTANTS if is_steered else tried_now().constants
 
 
 def calibrate(row: Deployment, measured: Measured) -> CostConstants:
@@ -240,6 +262,8 @@ def calibrate(row: Deployment, measured: Measured) -> CostConstants:
     servers = tuple(Server(**server) for server in row.plan.content["candidates"])
     real = chain_as_measured(row, measured)
     real = replace(real, rate_pps=real.rate_pps * rate_pps / chain.rate_pps)
+    if KERNEL_HOP in row.plan.content:
+        real = with_kernel_hops(real, row.plan.content[KERNEL_HOP])
     predicted = predict(real, root, servers, replace(constants, tail_us=0.0))
     if not math.isfinite(predicted.p50_us):
         return constants

@@ -71,11 +71,15 @@ def _appliance_fields(said: Mapping[str, Any]) -> dict[str, Any]:
     active = str(said.get("active", ""))[:64]
     causes = "; ".join(f"{name}: {problem}" for name, problem in instances.items() if problem)
     effect = "Traffic passes without it" if said.get("is_bypassed") else "The chain's traffic is blocked"
-    fields: dict[str, Any] = {"appliance": {"active": active, "instances": instances}}
+    said_in_use = said["in_use"] if isinstance(said.get("in_use"), list) else [active]
+    in_use = [name for name in instances if name in said_in_use]
+    fields: dict[str, Any] = {"appliance": {"active": active, "in_use": in_use, "instances": instances}}
     if instances.get(active, "") is not None:
         fields["down"] = "" if active else f"has failed ({causes}). {effect}"
         fields["degraded"] = (
-            f"runs on {active}; an instance has failed ({causes})" if active and causes else ""
+            f"runs on {', '.join(in_use) or active}; an instance has failed ({causes})"
+            if active and causes
+            else ""
         )
     return fields
 

@@ -42,8 +42,9 @@ from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_serv
 from apps.chains.selectors.reservations import plans_on
 from apps.chains.services.analysis import types_of
 from apps.chains.services.announcements import announce_plan
-from apps.chains.services.calibration import constants_now, known_now, services_now, tried_now
+from apps.chains.services.calibration import KERNEL_HOP, constants_now, known_now, services_now, tried_now
 from apps.chains.services.chains import Actor, name_of
+from apps.chains.services.steered_plans import steered_plan
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.sealing import with_sealed_secrets
@@ -75,8 +76,9 @@ def plan_what_if(*, definition: Definition, servers: list[ServerJson] | None = N
         )
         raise InvalidInputError("nfs", words)
     chain = tried_now().chain(engine_chain(definition, types_of(definition)))
-    at_hand = servers_at_hand(_classifier(definition)) if servers is None else servers_from_json(servers)
-    return with_hazards(_answer(chain, at_hand)[0], definition["nfs"], implementations_by_type())
+    classifier = _classifier(definition) if servers is None else None
+    at_hand = servers_at_hand(classifier) if servers is None else servers_from_json(servers)
+    return with_hazards(_answer(chain, at_hand, classifier)[0], definition["nfs"], implementations_by_type())
 
 
 def plan_make(
@@ -106,11 +108,11 @@ def plan_make(
     row = Chain.objects.get(pk=chain.pk)
     definition = definition_of(row)
     planned = chain_to_plan(definition)
-    servers = servers_at_hand(_classifier(definition))
+    servers = servers_at_hand(classifier := _classifier(definition))
     if placed is not None:
         planned = replace(planned, instances=min(ROUTES_MAX, max(len(nf["shares"]) for nf in placed["nfs"])))
         servers = tuple(server for server in servers if server.name in placed["servers"])
-    answer = _answer(planned, servers, is_sequential=is_sequential)
+    answer = _answer(planned, servers, classifier, is_sequential=is_sequential)
     return _plan_store(
         row, row.version, planned, definition, answer, reason=reason, actor=actor, job_id=job_id
     )
@@ -132,7 +134,8 @@ def plan_save(*, chain: Chain, answer: EnginePlan, reason: str, actor: Actor) ->
 
 def plan_anew(*, row: Deployment, planned: EngineChain, known: Collection[Plan], reason: str) -> Plan | None:
     """Plan a deployed version again, with what was measured; return ``None`` when a known plan has the same graph."""
-    answer = _answer(planned, servers_at_hand(Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first()))
+    classifier = Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first()
+    answer = _answer(planned, servers_at_hand(classifier), classifier)
     if answer[1] and any(_is_as_good(answer[0], plan.content) for plan in known if plan.is_feasible):
         return None
     version, taken = row.plan.chain_version, row.plan.content
@@ -149,8 +152,8 @@ def plan_without_servers(
     """
     planned, types = planned_chain(row.plan), NfType.objects.in_bulk(field_name="slug")
     planned = replace(planned, nfs=tuple(as_declared(nf, types.get(nf.type)) for nf in planned.nfs))
-    at_hand = servers_at_hand(Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first())
-    servers = tuple(server for server in at_hand if server.name not in excluded)
+    classifier = Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first()
+    servers = tuple(server for server in servers_at_hand(classifier) if server.name not in excluded)
     free = replace(planned, slo_p99_us=None)
     left = {at: frozenset([moved[1]]) for at, nf in enumerate(free.nfs) if moved and nf.name == moved[0]}
     free = replace(
@@ -164,9 +167,9 @@ def plan_without_servers(
         if one.server in usable and one.index not in left
     }
     nfs = tuple(replace(nf, pinned_server=kept.get(at, nf.pinned_server)) for at, nf in enumerate(free.nfs))
-    content, is_feasible = _answer(replace(free, nfs=nfs), servers)
+    content, is_feasible = _answer(replace(free, nfs=nfs), servers, classifier)
     if kept and not is_feasible:
-        content, is_feasible = _answer(free, servers)
+        content, is_feasible = _answer(free, servers, classifier)
     answer = content | {"slo_p99_us": planned.slo_p99_us}, is_feasible
     return _plan_store(row.chain, row.plan.chain_version, planned, row.plan.content, answer, reason=reason)
 
@@ -255,7 +258,7 @@ def cores_used(plans: Iterable[Plan]) -> dict[str, float]:
 
 
 def _answer(
-    chain: EngineChain, servers: tuple[Server, ...], *, is_sequential: bool = False
+    chain: EngineChain, servers: tuple[Server, ...], classifier: Device | None, *, is_sequential: bool = False
 ) -> tuple[dict[str, Any], bool]:
     """Return the planner's answer as JSON, and whether it is a plan."""
     matrix = analyse(chain)
@@ -270,12 +273,13 @@ def _answer(
         }
         return content, False
     chain = with_excluded_servers(chain, servers_lacking())
-    answer = plan_routes(
-        chain, servers, constants_now(chain.name), usage=usage_of_others(chain.name), known=known_now(chain)
-    )
+    usage, marks = usage_of_others(chain.name), {}
+    answer = plan_routes(chain, servers, constants_now(chain.name), usage=usage, known=known_now(chain))
+    if isinstance(answer, EnginePlan) and (steered := steered_plan(answer, servers, classifier, usage)):
+        answer, marks[KERNEL_HOP] = steered
     if is_sequential and isinstance(answer, EnginePlan):
         answer = as_sequence(answer)
-    return answer_to_json(answer, chain, matrix), isinstance(answer, EnginePlan)
+    return answer_to_json(answer, chain, matrix) | marks, isinstance(answer, EnginePlan)
 
 
 def _log(plan: Plan) -> None:

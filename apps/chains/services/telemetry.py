@@ -163,7 +163,8 @@ def _sample(
         chain=chain,
         at=at,
         epoch=epoch,
-        counters={name: row[name] for name in CLASSIFIER_COUNTS},
+        counters={name: row[name] for name in CLASSIFIER_COUNTS}
+        | ({"kernel_problem": row["kernel_problem"]} if row["kernel_problem"] else {}),
         rate_pps=_rate(row["in"], at, previous if previous and previous.epoch == epoch else None),
         latency_us_p50=row["latency_us_p50"],
         latency_us_p95=row["latency_us_p95"],

@@ -41,7 +41,7 @@ def _views(value: object) -> bool:
 
 
 _count, _latency = count(0, COUNT_MAX), number(0, LATENCY_MAX_US)
-_text = text(_NAME)
+_text, _message = text(_NAME), text(re.compile(r".{0,500}", re.DOTALL))
 _KEY: Final = {"at_s": number(0, math.inf), "path": count(1, PATH_MAX), "epoch": count(0, 2**31 - 1)}
 
 # TABLES: column -> check, those that a row must have and those that may be missing or ``None``.
@@ -50,7 +50,7 @@ SERVER_COUNTS: Final = ("in", "out", "drop", "copy", "merge", "timeout", "lost",
 SERVER_OPTIONAL: Final = {
     "nf": _text,
     "nf_counters": _nf_counters,
-    "nf_error": text(re.compile(r".{0,500}", re.DOTALL)),
+    "nf_error": _message,
     "views": _views,
     **dict.fromkeys(SERVER_COUNTS, _count),
     "service_us_p50": _latency,
@@ -72,12 +72,14 @@ CLASSIFIER_COUNTS: Final = (
     "offloaded",
     "offloaded_bytes",
     "offloaded_flows",
+    "kernel_stages",
     "replies_sent",
     "replies_suppressed",
 )
 CLASSIFIER_OPTIONAL: Final = {
     **dict.fromkeys(CLASSIFIER_COUNTS, _count),
     "latency_us_p50": _latency,
+    "kernel_problem": _message,
     "latency_us_p95": _latency,
     "latency_us_p99": _latency,
     "latency_bins": _bins,

@@ -4,6 +4,7 @@ Source: bpf(2), linux/bpf.h. Needs CAP_BPF outside user namespaces (or root): an
 """
 
 import ctypes
+import errno
 import mmap
 import os
 import platform
@@ -14,7 +15,7 @@ from typing import Final
 _CALL_NUMBERS: Final = {"x86_64": 321, "aarch64": 280, "riscv64": 280, "ppc64le": 361, "s390x": 351}
 _MAP_CREATE, _LOOKUP, _UPDATE, _DELETE, _NEXT_KEY, _PROGRAM_LOAD = range(6)
 _INFO, _LINK_CREATE = 15, 28
-_TYPE_HASH, _NO_PREALLOCATION = 1, 1
+_TYPE_HASH, _TYPE_LRU_HASH, _NO_PREALLOCATION = 1, 9, 1
 _TYPE_ARRAY, _TYPE_PROGRAM_ARRAY, _TYPE_PER_CPU_ARRAY, _SHARED = 2, 3, 6, 1 << 10
 TYPE_SOCKET_FILTER: Final = 1
 TYPE_CLASSIFIER: Final = 3
@@ -37,6 +38,15 @@ def _call(command: int, attributes: bytes) -> int:
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code))
     return answer
+
+
+def refusal_of(error: OSError) -> str:
+    """Return for an operator why a map or program was refused."""
+    reasons: dict[int | None, str] = {
+        errno.EPERM: "the agent lacks CAP_BPF or CAP_NET_ADMIN; run it as root, outside a user namespace",
+        errno.ENOSYS: "the kernel has no BPF support",
+    }
+    return reasons.get(error.errno, error.strerror or str(error))
 
 
 def _address(buffer: ctypes.Array[ctypes.c_char]) -> int:
@@ -120,6 +130,12 @@ def per_cpu_array(name: str, size_bytes: int, count: int) -> int:
     """Return the descriptor of an array map of which each CPU has its own copy; errors as of ``shared_memory``."""
     attributes = struct.pack("=IIIIIII16s", _TYPE_PER_CPU_ARRAY, 4, size_bytes, count, 0, 0, 0, name.encode())
     return _call(_MAP_CREATE, attributes)
+
+
+def lru_table(name: str, key_bytes: int, value_bytes: int, entries_max: int) -> int:
+    """Return the descriptor of a hash map that forgets its least recently used entries when it is full."""
+    sizes = key_bytes, value_bytes, entries_max
+    return _call(_MAP_CREATE, struct.pack("=IIIIIII16s", _TYPE_LRU_HASH, *sizes, 0, 0, 0, name.encode()))
 
 
 def program_array(name: str) -> BpfMap:

@@ -17,12 +17,18 @@ PUT_8, PUT_16, PUT_32, PUT_64 = 0x72, 0x6A, 0x62, 0x7A
 SET, SET_32, ADD, SHIFT_LEFT_32, SHIFT_RIGHT_32 = 0xB7, 0xB4, 0x07, 0x64, 0x74
 COPY, COPY_32, ADD_32, XOR_32, OR_32 = 0xBF, 0xBC, 0x0C, 0xAC, 0x4C
 SUBTRACT_32, MULTIPLY_32, DIVIDE_32 = 0x1C, 0x2C, 0x3C
+# All 64 bits: with a number; with a register.
+AND, SHIFT_LEFT, SHIFT_RIGHT = 0x57, 0x67, 0x77
+ADD_THAT, SUBTRACT_THAT, MULTIPLY_THAT, AND_THAT, OR_THAT, XOR_THAT = 0x0F, 0x1F, 0x2F, 0x5F, 0x4F, 0xAF
 ATOMIC_ADD: Final = 0xDB  # a register to memory
 NETWORK_ORDER: Final = 0xDC  # the value: bits to swap
 EXCHANGE, IS_EXCHANGE = 0xDB, 0xE1  # of a register and memory, atomic; it needs this value
+# The same for 32 bits, and other values: add, and return the old value; store if register 0 has the old value.
+EXCHANGE_32, IS_FETCH_ADD, IS_COMPARE_EXCHANGE = 0xC3, 0x01, 0xF1
 # Jumps: with a number; with a register.
 IF_EQUAL, IF_ANY_BIT, IF_UNLIKE, IF_UNLIKE_32, IF_LESS = 0x15, 0x45, 0x55, 0x56, 0xA5
 IF_ABOVE_THAT, IF_UNLIKE_THAT, IF_LESS_THAT, IF_AT_MOST_THAT = 0x2D, 0x5D, 0xAD, 0xBD
+IF_ABOVE, IF_AT_MOST, IF_EQUAL_THAT = 0x25, 0xB5, 0x1D
 _JUMP, _CALL, _EXIT, _LOAD_ADDRESS, _MAP, _MAP_VALUE, _OWN_FUNCTION = 0x05, 0x85, 0x95, 0x18, 1, 2, 1
 
 
@@ -37,6 +43,11 @@ class Code:
     def do(self, code: int, target: int, source: int = 0, offset: int = 0, value: int = 0) -> None:
         """Add an instruction; ``value`` is taken as 32 bits."""
         self._rows.append((code, target, source, offset, (value & 0xFFFFFFFF ^ 1 << 31) - (1 << 31)))
+
+    def set_64(self, target: int, value: int) -> None:
+        """Set a register to a number of 64 bits."""
+        self.do(_LOAD_ADDRESS, target, value=value)
+        self.do(0, 0, value=value >> 32)
 
     def point(self, target: int, base: int, offset: int) -> None:
         """Set a register to another one plus a number."""

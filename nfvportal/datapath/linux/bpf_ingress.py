@@ -1,4 +1,4 @@
-"""Runs a BPF program first on all that arrives at an interface, for as long as this process lives.
+"""Runs a BPF program first on all that arrives at an interface, or leaves by it, while this process lives.
 
 A tcx link does exactly that. Kernels without tcx get a classic tc filter, which outlives its process. So the filter
 only makes a tail call through a program array, and the kernel empties that array when the process ends: a filter that
@@ -39,6 +39,7 @@ class _Filter(NamedTuple):
     info: int
     kind: bytes
     name: bytes
+    parent: int
 
     @property
     def is_ours(self) -> bool:
@@ -58,12 +59,14 @@ class _Filters(Netlink):
             _, handle, _, info = _TCMSG.unpack_from(payload)
             attributes = dict(iter_attributes(payload[_TCMSG.size :]))
             options = dict(iter_attributes(attributes.get(netlink.TCA_OPTIONS, b"")))
-            found.append(_Filter(handle, info, attributes[netlink.TCA_KIND], options.get(_BPF_NAME, b"")))
+            found.append(
+                _Filter(handle, info, attributes[netlink.TCA_KIND], options.get(_BPF_NAME, b""), parent)
+            )
         return found
 
-    def add(self, interface: int, program: int) -> _Filter:
+    def add(self, interface: int, program: int, parent: int) -> _Filter:
         """Add a filter before all others, and a qdisc if there is none."""
-        name, others = socket.if_indextoname(interface), self.of(interface)
+        name, others = socket.if_indextoname(interface), self.of(interface, parent)
         # Filters share a priority only if kind and protocol are equal. A later priority may never see the packet.
         if any(
             one.info >> 16 == FILTER_PRIORITY and (one.info, one.kind) != (_INFO, b"bpf\0") for one in others
@@ -72,7 +75,7 @@ class _Filters(Netlink):
             raise OSError(errno.EBUSY, f"{advice}, then restart the agent")
         handle = min(set(FILTER_HANDLES) - {one.handle for one in others}, default=FILTER_HANDLES[0])
         has_qdisc = interface in self.interfaces()
-        added = _Filter(handle, _INFO, b"bpf\0", _NAME if has_qdisc else _NAME_WITH_QDISC)
+        added = _Filter(handle, _INFO, b"bpf\0", _NAME if has_qdisc else _NAME_WITH_QDISC, parent)
         options = (
             pack_attribute(_BPF_FD, struct.pack("=I", program))
             + pack_attribute(_BPF_NAME, added.name)
@@ -91,7 +94,8 @@ class _Filters(Netlink):
 
     def remove(self, interface: int, ours: Sequence[_Filter]) -> None:
         """Remove these filters if they still exist, and a qdisc that we added unless others use it."""
-        present = [one for one in self.of(interface) if one in ours]
+        parents = {one.parent for one in ours}
+        present = [one for parent in parents for one in self.of(interface, parent) if one in ours]
         self.send_all([_pack_filter(_DELTFILTER, 0, interface, one) for one in present], ignore=GONE)
         if any(one.name == _NAME_WITH_QDISC for one in present):
             self.remove_empty_qdisc(interface)
@@ -104,7 +108,7 @@ class _Filters(Netlink):
 class _ClassicFilter:
     """One of our filters. It is looked up only after a notification, because that waits for the kernel's RTNL lock."""
 
-    def __init__(self, interface: int, program: int, resources: ExitStack) -> None:
+    def __init__(self, interface: int, program: int, parent: int, resources: ExitStack) -> None:
         self._interface, self._is_attached = interface, True
         self._notifications = resources.enter_context(
             socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
@@ -120,12 +124,12 @@ class _ClassicFilter:
         caller = bpf.load_program(bpf.TYPE_CLASSIFIER, "nfv_caller", code.instructions())
         resources.callback(os.close, caller)
         self._filters = resources.enter_context(_Filters())
-        self._filter = self._filters.add(interface, caller)
+        self._filter = self._filters.add(interface, caller, parent)
         resources.callback(self._filters.remove, interface, [self._filter])
 
     def is_attached(self) -> bool:
         if self._was_notified():
-            self._is_attached = self._filter in self._filters.of(self._interface)
+            self._is_attached = self._filter in self._filters.of(self._interface, self._filter.parent)
         return self._is_attached
 
     def _was_notified(self) -> bool:
@@ -145,7 +149,7 @@ class _ClassicFilter:
 
 @contextmanager
 def attached(
-    interface: int, name: str, instructions: Sequence[bpf.Instruction]
+    interface: int, name: str, instructions: Sequence[bpf.Instruction], *, is_egress: bool = False
 ) -> Iterator[Callable[[], bool]]:
     """Load and attach a tc program. Yield a cheap check of whether it is still attached.
 
@@ -157,25 +161,26 @@ def attached(
         resources.callback(os.close, program)
         is_attached: Callable[[], bool]
         try:
-            link = bpf.attach_to_ingress(interface, program)
+            link = (bpf.attach_to_egress if is_egress else bpf.attach_to_ingress)(interface, program)
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise
-            is_attached = _ClassicFilter(interface, program, resources).is_attached
+            parent = _EGRESS if is_egress else _INGRESS
+            is_attached = _ClassicFilter(interface, program, parent, resources).is_attached
         else:
             resources.callback(os.close, link)
             is_attached = partial(bpf.is_attached, link)
         yield is_attached
 
 
-def remove_filters() -> None:
-    """Remove the classic filters that ``attached`` added in any process, and their qdiscs.
+def remove_filters(is_chosen: Callable[[int], bool] = lambda _: True) -> None:
+    """Remove the classic ingress filters that ``attached`` added to some interfaces in any process, and their qdiscs.
 
     Raises:
         OSError: the kernel refused.
     """
     with _Filters() as filters:
-        for interface in filters.interfaces():
+        for interface in filter(is_chosen, filters.interfaces()):
             filters.remove(interface, [one for one in filters.of(interface) if one.is_ours])
 
 
@@ -197,7 +202,7 @@ def _pack_qdisc(kind: int, flags: int, interface: int) -> bytes:
 
 
 def _pack_filter(kind: int, flags: int, interface: int, one: _Filter, options: bytes = b"") -> bytes:
-    payload = _TCMSG.pack(interface, one.handle, _INGRESS, one.info) + pack_attribute(
+    payload = _TCMSG.pack(interface, one.handle, one.parent, one.info) + pack_attribute(
         netlink.TCA_KIND, one.kind
     )
     if options:

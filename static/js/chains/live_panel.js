@@ -109,12 +109,17 @@ function showNfReplies(counters) {
   find("#hops-replies").hidden = !sent && !suppressed;
 }
 
-/** Explains why NFs count fewer packets than the whole chain. */
+/** Says what the kernel carries, or why not, and explains why NFs count fewer packets than the whole chain. */
 function showOffload(counters) {
   const total = (name) => bothDirections(counters, name);
-  const kernel = total("offloaded") ? `Flow offload, both directions. Flows in the kernel: ${count(total("offloaded_flows"))}. Packets forwarded there: ${count(total("offloaded"))}. ` : "";
-  setText(find("#hops-offload"), `${kernel}NFs count the frames that they process; one frame can stand for many packets.`);
-  find("#hops-offload").hidden = !(total("processed") > 0 && total("processed") < total("in"));
+  const sentences = [
+    total("kernel_stages") && "The kernel steers packets through this chain's programs and appliances.",
+    total("offloaded") && `Flow offload, both directions. Flows in the kernel: ${count(total("offloaded_flows"))}. Packets forwarded there: ${count(total("offloaded"))}.`,
+    counters?.kernel_problem && `Packets pass user space, because ${counters.kernel_problem}.`,
+    total("processed") > 0 && total("processed") < total("in") && "NFs count the frames that they process; one frame can stand for many packets.",
+  ].filter(Boolean);
+  setText(find("#hops-offload"), sentences.join(" "));
+  find("#hops-offload").hidden = !sentences.length;
 }
 
 function showNfCounters(hops) {

@@ -7,3 +7,7 @@ def test_flows_and_udp_are_offloaded(machine: Machine) -> None:
     machine.pytest(
         "tests/device/nfvportal/agent/test_bpf_ingress.py", "tests/device/chains/agent/test_kernel_flows.py"
     )
+
+
+def test_packets_are_mirrored_and_merged(machine: Machine) -> None:
+    machine.pytest("tests/device/chains/agent/test_kernel_rows.py")

@@ -30,7 +30,7 @@ def function(site, word):
             "params": {"blocked": ["blocked.test"]} if word != "monitor" else {},
         }
     if word == "appliance":
-        return {"name": "wall", "type": f"wall_{site}", "params": {}}
+        return {"name": "wall", "type": f"wall_{site}", "params": {"spreads_connections": site == "b2"}}
     if word == "suricata":
         rule = 'drop tcp any any -> any any (msg:"blocked"; content:"blocked.test"; priority:3; sid:1;)'
         return {"name": word, "type": "suricata_ips", "params": {"rules": rule}}

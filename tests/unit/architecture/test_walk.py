@@ -22,7 +22,7 @@ LEFT_OUT = {
     },
     "decides when or by which link a packet passes, not whether": {
         "wan.site_pairs": "probe_port hold_base_s tcp_bypass class_avoids class_limits internet_targets",
-        "chains.appliances": "probe probe_source probe_destination probe_port probe_gateway",
+        "chains.appliances": "probe probe_source probe_destination probe_port probe_gateway is_draining",
         "chains.attachment_points": "offloads_flows",
     },
     "changes only the contents of DHCP and DNS answers": {

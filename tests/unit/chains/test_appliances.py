@@ -6,14 +6,17 @@ from django.utils import timezone
 from apps.chains.engine.appliances import IMPLEMENTATIONS
 from apps.chains.engine.hybrid import leaves
 from apps.chains.engine.nfs.shipped import shipped_types
+from apps.chains.formats.definition import definition_parse
 from apps.chains.formats.plan_json import node_formula
 from apps.chains.mapping import planned_root
 from apps.chains.models import Appliance, AttachmentPoint, NfType
 from apps.chains.selectors.appliances import appliance_rows
 from apps.chains.services import failover
+from apps.chains.services.chains import chain_create
 from apps.chains.services.nf_health import nf_health_record
 from apps.chains.services.nf_types import nf_type_delete, nf_type_parse, nf_type_update
 from apps.chains.services.plans import plan_make
+from apps.chains.specs import server_spec
 from apps.chains.tasks import check_failover
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
@@ -60,8 +63,8 @@ def live(name="edge", types=("firewall", "wall", "monitor"), **fields):
     return deployed(runnable(name, types, **{"replan": "off", "attachment": "dc-classifier", **fields}))
 
 
-def report(active, server=ONE, **problems):
-    nf = {"type": "wall", "appliance": {"active": active, "instances": problems}}
+def report(active, server=ONE, in_use=None, **problems):
+    nf = {"type": "wall", "appliance": {"active": active, "in_use": in_use, "instances": problems}}
     device_id = Device.objects.get(name=server).pk
     event = Event.objects.create(
         type="chains.nf_health.state", at=timezone.now(), device_id=device_id, data={"nfs": {"edge/wall": nf}}
@@ -200,6 +203,28 @@ def test_probe_results_become_statuses_and_alarms(admin):
     assert alarms() == {}
     Device.objects.update(status="offline")
     assert statuses() == {"one": "unknown", "two": "unknown"}
+
+
+def test_a_bridge_without_a_profile_can_use_all_instances_and_drain_one(admin):
+    for name in ("one", "two", "three"):
+        register(admin, name, is_draining=name == "one")
+    wall = {"name": "wall", "type": "wall", "params": {"spreads_connections": True}}
+    body = {"name": "edge", "nfs": [wall], "attachment": "dc-classifier", "rate_pps": 10, "replan": "off"}
+    row = deployed(chain_create(definition=definition_parse(body), actor=None))
+    (nf,) = DesiredState.objects.get(device__name=ONE, role="chains.server").spec["nfs"]
+    assert nf["params"]["spreads_connections"]
+    assert [one["name"] for one in nf["appliances"] if one.get("is_draining")] == ["one"]
+    report("two", in_use=["two", "three"], one="", two="", three="")
+    assert statuses() == {"one": "draining", "two": "active", "three": "active"}
+    report("two", in_use=["two", "three"], one="no carrier", two="", three="")
+    assert "runs on two, three; an instance" in alarms()["chains.appliance_degraded"]
+
+    Device.objects.update(agent_version="0.11.0")
+    with pytest.raises(InvalidInputError, match="update the agent of dc-server-1 to use spreads_connections"):
+        server_spec(Device.objects.get(name=ONE))
+    nf_type_update(slug="wall", fields=DECLARED, actor=None)
+    with pytest.raises(InvalidInputError, match="is for bridges without a declared profile"):
+        plan_make(chain=row.chain)
 
 
 def test_a_chain_moves_to_the_instance_on_another_server(admin):

@@ -14,6 +14,7 @@ from apps.chains.agent.classifier.fragments import EarlyFragments
 from apps.chains.agent.classifier.link_frames import LinkFrames, is_link_frame
 from apps.chains.agent.classifier.matching import (
     EGRESS,
+    FIRST_PORT,
     INGRESS,
     KNOWN_MAX,
     PathFlow,
@@ -23,6 +24,7 @@ from apps.chains.agent.classifier.matching import (
 )
 from apps.chains.agent.classifier.neighbours import Resolver
 from apps.chains.agent.classifier.offload.flows import FlowOffload
+from apps.chains.agent.classifier.steering import Steering
 from apps.chains.agent.fast.exits import PROBE, TRACED
 from apps.chains.agent.shared.plane import IDLE_TICK_S, PlaneContext
 from apps.chains.agent.shared.reports import OverflowShares, percentile
@@ -78,6 +80,9 @@ class ClassifierLoop:
         self._overflow_shares = OverflowShares()
         self._plane = ClassifierPlane(self._device, self._flows, self._emit, self._go_on, self._send_reply)
         self.offload = FlowOffload(self._plane, self._flows, self._waiter.time_us)
+        self._steering = Steering(self._device, self._flows, self._poller, self._read_port)
+        # By path: the epoch that the portal wants.
+        self._active: Mapping[int, int] = {}
         self._resolver = Resolver(self._plane.host_tables, self._send_link_frame)
         self._link_frames = LinkFrames(lambda route, frame: self._launch_on(route, frame, PROBE))
         # Those of a new spec, until they are adopted with its rules.
@@ -134,31 +139,76 @@ class ClassifierLoop:
                 self._poller.unwatch(old.fileno())
                 old.close()
         is_wanted = any(path.is_offloadable or path.offloads_released for path in spec.paths)
-        self.offload.attach(self._opened, is_wanted=is_wanted)
+        self._steering.follow_paths()
+        self.offload.attach(self._opened, is_wanted=is_wanted or self._steering.is_wanted)
+        self._follow_ports()
         self._plane.frame_max = max(FRAME_MAX, min(self._fabric.frame_max - HEADER_BYTES, PACKET_MAX))
         self._next_rules = layers_of(spec.rules, INGRESS), layers_of(spec.return_rules, EGRESS)
         self._next_addresses = [one for one in spec.addresses if one.path in spec.active]
         returning = {path.path for path in spec.paths if path.is_return}
-        self._plane.stepped = spec.stepped
+        self._plane.stepped, self._active = spec.stepped, spec.active
+        self._follow_trace(spec.trace)
         for path in spec.active.keys() | self._flows.keys():
             if path not in self._flows:
                 known = self._known.setdefault(direction_of(path)[0], number_table(KNOWN_MAX))
                 siblings = self._siblings.setdefault(direction_of(path)[0], SiblingRoutes())
                 self._flows[path] = PathFlow(EGRESS if path in returning else INGRESS, known, siblings)
-            flow = self._flows[path]
-            flow.wanted = spec.active.get(path, 0)
-            self._switch(path, flow)
+            self._want(path, self._wanted_epoch(path))
         self._plane.set_time(self._waiter.time_us() // 1_000_000)
         self._adopt_rules()
-        if spec.trace is None:
-            self._trace_left = 0
-        elif self._trace is None or self._trace.nonce != spec.trace.nonce:
-            self._trace_left = spec.trace.count
-        self._trace = spec.trace
-        self._plane.traced = spec.trace.path if spec.trace is not None and self._trace_left else 0
-        self._plane.nonce = spec.trace.nonce if spec.trace is not None else ""
         self._plane.hold()
         self._ring_waits_until_s = time.monotonic() + RING_WAIT_S
+
+    def _follow_trace(self, trace: Trace | None) -> None:
+        if trace is None:
+            self._trace_left = 0
+        elif self._trace is None or self._trace.nonce != trace.nonce:
+            self._trace_left = trace.count
+        self._trace = trace
+        self._plane.traced = trace.path if trace is not None and self._trace_left else 0
+        self._plane.nonce = trace.nonce if trace is not None else ""
+
+    def _follow_ports(self) -> None:
+        if not self._steering.is_current:
+            self.offload.revoke()
+            self._steering.reopen()
+            self.offload.use_ports(self._steering.sockets)
+            self._plane.use_ports(self._steering.numbers, self._steering.sockets)
+
+    def _steering_problem(self, path: int) -> str | None:
+        """Return why a path cannot take its steered form: empty if it can, ``None`` if it has none."""
+        run = self._device.runs.get((path, self._active.get(path, 0)))
+        if run is None or (form := run.spec.steered_form) is None:
+            return None
+        if path == self._plane.traced:
+            return "a trace waits for its packet"
+        return self._steering.problem_of(form) if self._plane.is_offloading else self.offload.error
+
+    def _kernel_problem(self, path: int) -> str:
+        run = self._device.runs.get((path, self._active.get(path, 0)))
+        return (run.spec.obstacle if run else "") or self._steering_problem(path) or self.offload.error
+
+    def _wanted_epoch(self, path: int) -> int:
+        epoch = self._active.get(path, 0)
+        form = (
+            self._device.runs[path, epoch].spec.steered_form if self._steering_problem(path) == "" else None
+        )
+        return form.epoch if form else epoch
+
+    def _want(self, path: int, epoch: int) -> None:
+        flow = self._flows[path]
+        if flow.epoch == flow.wanted:
+            self._steering.forget_barriers(self._plane.stages_of(path))
+        flow.wanted = epoch
+        self._switch(path, flow)
+
+    def _follow_forms(self) -> None:
+        """Move paths into their steered form, or out of it."""
+        for path, flow in self._flows.items() if self._steering.is_wanted else ():
+            if (epoch := self._wanted_epoch(path)) != flow.wanted:
+                self.offload.revoke()
+                self._ring_waits_until_s = time.monotonic() + RING_WAIT_S
+                self._want(path, epoch)
 
     @property
     def is_outgrown(self) -> bool:
@@ -205,6 +255,18 @@ class ClassifierLoop:
                 for one in self._fragments[side].in_order(frame, now_us) if has_rules else [frame]:
                     self._take_in(side, one, now_us)
 
+    def _read_port(self, opened: RingSocket, port: int) -> None:
+        sides, now_us = self._opened, self._waiter.time_us()
+        for frame in self._plane.take_from_port(port, opened, sides, self._fabric, now_us):
+            if self._steering.hear(port, frame) or not (around := self._plane.around(port)):
+                continue
+            if is_link_frame(frame):
+                self._pass_link_frame(around[0], frame)
+            else:
+                self._launch_on(around[1], frame)
+        self._follow_forms()
+        self._switch_empty()
+
     def _take_in(self, side: int, frame: bytes, now_us: int) -> None:
         first, second = self._rules[side]
         if path := self._active_path(first, frame) or self._active_path(second, frame):
@@ -234,25 +296,32 @@ class ClassifierLoop:
         route = next((one for one in routes if one.segment and one.segment.port == port), None)
         if route is None or len(packet) > self._plane.frame_max:
             return False
-        if not is_link_frame(packet):
+        if is_link_frame(packet):
+            self._pass_link_frame(route, packet)
+        else:
             route.flow.counters["out"] += route.is_last
             self._go_on(route, packet, self._waiter.time_us())
-        elif self._link_frames.is_own(packet, route) and not self._resolver.take(
-            route.flow.side, packet, time.monotonic()
-        ):
-            self._pass(route.flow.side, packet)
-            self._link_frames.copy(packet, routes[routes.index(route) + 1 :])
         return True
+
+    def _pass_link_frame(self, route: Route, frame: bytes) -> None:
+        """Send on a link-layer frame that a two-sided NF has put out, unless it is the copy of one."""
+        side = route.flow.side
+        if self._link_frames.is_own(frame, route) and not self._resolver.take(side, frame, time.monotonic()):
+            self._pass(side, frame)
+            later = [one for one in self._plane.two_sided if one.run is route.run and one.index > route.index]
+            self._link_frames.copy(frame, later)
 
     def _launch_on(self, route: Route, frame: bytes, flags: int = 0) -> None:
         if len(frame) <= self._plane.frame_max:
             self._plane.launch_on(route, frame, self._waiter.time_us(), flags, self._fabric)
 
     def _go_on(self, route: Route, frame: bytes, now_us: int) -> None:
-        """Send a packet that came out of a route onto its next segment, its second path, or out."""
+        """Send a packet that came out of a route onto its next segment or stage, its second path, or out."""
         side = route.flow.side
-        if following := self._plane.following(route):
-            self._launch_on(following, frame)
+        if route.following:
+            self._launch_on(route.following, frame)
+        elif route.target >= FIRST_PORT:
+            self._steering.sockets[route.target].send(frame)
         elif any(route.run.spec.path == one for one, _ in self._rules[side][0].rules):
             self._hand_on(side, frame, now_us)
         else:
@@ -316,6 +385,9 @@ class ClassifierLoop:
         for frame in self._plane.fabric(self._fabric, ingress, egress, time.time_ns() // 1000):
             if not self._take_emitted(frame):
                 self._take_stray(frame)
+        self._switch_empty()
+
+    def _switch_empty(self) -> None:
         for path, flow in self._flows.items():
             if flow.epoch != flow.wanted and not flow.in_flight:
                 self._switch(path, flow)
@@ -347,6 +419,8 @@ class ClassifierLoop:
             return
         self._waiter.poll(any(run.spec.keeps_awake for run in self._device.runs.values()))
         self._fabric.clear_error()
+        self._follow_ports()
+        self._follow_forms()
         now_us = self._waiter.time_us()
         for path, flow in self._flows.items():
             flow.give_up(now_us, 2 * self._timeout_us(path, flow))
@@ -357,7 +431,7 @@ class ClassifierLoop:
         self._plane.set_time(now_us // 1_000_000)
         self._resolver.tick(now_s)
         self.offload.tick()
-        for opened in self._opened:
+        for opened in (*self._opened, *self._steering.sockets.values()):
             opened.clear_error()
 
     def _timeout_us(self, path: int, flow: PathFlow) -> int:
@@ -367,8 +441,11 @@ class ClassifierLoop:
     def _switch(self, path: int, flow: PathFlow) -> None:
         now_us = self._waiter.time_us()
         under_way = flow.in_flight
+        if flow.epoch == flow.wanted or not self._steering.is_drained(flow, self._plane.stages_of(path)):
+            return
         if not try_switch(flow, now_us, 2 * self._timeout_us(path, flow)):
             return
+        before, flow.plan_epoch = flow.plan_epoch, self._active.get(path, 0)
         self._plane.hold()
         held, lost = len(flow.held), under_way - flow.in_flight
         is_first_layer = any(path == one for one, _ in self._rules[flow.side][0].rules)
@@ -381,11 +458,13 @@ class ClassifierLoop:
             else:
                 self._pass(flow.side, frame)
         self._adopt_rules()
+        if flow.plan_epoch == before:  # only its form has changed
+            return
         self._emit(
             "epoch_active",
             {
                 "path": path,
-                "epoch": flow.epoch,
+                "epoch": flow.plan_epoch,
                 "held_packets": held,
                 "waited_ms": round((now_us - flow.wait_since_us) / 1000, 3),
                 "lost": lost,
@@ -406,7 +485,7 @@ class ClassifierLoop:
             row = {
                 "at_s": round(time.time(), 3),
                 "path": path,
-                "epoch": flow.epoch,
+                "epoch": flow.plan_epoch,
                 "in": flow.counters["in"],
                 "out": flow.counters["out"],
                 "dropped": flow.counters["dropped"],
@@ -419,6 +498,8 @@ class ClassifierLoop:
                 "offloaded": flow.counters["offloaded"],
                 "offloaded_bytes": flow.counters["offloaded_bytes"],
                 "offloaded_flows": offloaded_flows[path],
+                "kernel_stages": len(self._plane.stages_of(path)) if self._plane.is_offloading else 0,
+                "kernel_problem": self._kernel_problem(path)[:500] or None,
                 "replies_sent": flow.counters["replies_sent"],
                 "replies_suppressed": flow.counters["replies_suppressed"],
                 "latency_us_p50": percentile(latencies, 0.5),
@@ -433,11 +514,12 @@ class ClassifierLoop:
     def _processed(self, path: int, flow: PathFlow) -> int:
         """Return how many frames have entered a path."""
         run = self._device.runs.get((path, flow.epoch))
-        return sum(one.next_id - 1 for one in flow.routes[: 1 if run and run.spec.segments else None])
+        is_cut = run is not None and bool(run.spec.segments or run.spec.steered)
+        return flow.counters["steered"] + sum(one.next_id - 1 for one in flow.routes[: 1 if is_cut else None])
 
     def _lost(self) -> int:
         """Return how many frames were lost at both sides so far: too many to read, or too long to send."""
-        sides = self._opened
+        sides = [*self._opened, *self._steering.sockets.values()]
         self._overflows += sum(opened.overflow_count() for opened in sides)
         return self._overflows + self._plane.refused + sum(opened.dropped for opened in sides)
 
@@ -447,7 +529,7 @@ class ClassifierLoop:
         lost = self._lost()
         return {
             "lost": lost,
-            "active": {str(path): flow.epoch for path, flow in self._flows.items()},
+            "active": {str(path): flow.plan_epoch for path, flow in self._flows.items()},
             "untouched": self._plane.untouched,
             "overflow": self._overflows,
             "flow_offload": {"is_active": self._plane.is_offloading, "error": self.offload.error},

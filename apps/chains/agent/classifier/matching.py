@@ -26,6 +26,8 @@ from nfvportal.datapath.plane.flow_table import SharedFlowTable, number_table
 
 # Where packets of a path come in: they leave by the other side.
 INGRESS, EGRESS = 0, 1
+# The fast path numbers the fabric and the ports of stages like these two sides.
+FABRIC, FIRST_PORT, SIDES_MAX = 2, 3, 67
 BINS: Final = 32
 LATENCIES_MAX: Final = 4000
 KNOWN_MAX: Final = 131_072
@@ -91,6 +93,8 @@ class PathFlow:
     Attributes:
         epoch: epoch that new packets take; 0 for none.
         wanted: epoch that follows once nothing is in flight; equal to ``epoch`` when nothing is to change.
+        plan_epoch: ``epoch`` as the portal knows it. They differ in the steered form.
+        stages_us: the latencies that its stages have reported, by port.
     """
 
     def __init__(
@@ -101,6 +105,8 @@ class PathFlow:
     ) -> None:
         self.side = side
         self.epoch = self.now_s = 0
+        self.plan_epoch = 0
+        self.stages_us: dict[int, list[float]] = {}
         self.wanted = 0
         self.routes = [RouteFlow()]
         self.counters: Counter[str] = Counter()

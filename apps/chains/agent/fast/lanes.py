@@ -17,6 +17,7 @@ from typing import Final, NamedTuple, Protocol
 
 from apps.chains.agent.fast.exits import (
     NIL,
+    PROBE,
     PROGRAM_MAX,
     REJECT,
     REPLY,
@@ -201,7 +202,7 @@ def leave(outbox: int, slot: int, ticket: int) -> None:
     if flags & NIL:
         add64(lane + LaneRecord.nils, 1)
     elif verdict >= 0:
-        add64(lane + LaneRecord.drops + 8 * verdict, 1)
+        add64(lane + (LaneRecord.nils if flags & PROBE else LaneRecord.drops + 8 * verdict), 1)
         store8(slot + Slot.frame, load64(lane + LaneRecord.nf_indexes + 8 * verdict))
         flags |= NIL
     elif dropped_segments:

@@ -9,10 +9,12 @@ from apps.chains.agent.fast.exits import Out
 from apps.chains.agent.hosts.base import Fabric, HostContext
 from apps.chains.agent.hosts.kinds import check_nf
 from apps.chains.agent.hosts.programs.third_party import start_timeout_s
+from apps.chains.agent.server.cores import ProgramCores
 from apps.chains.agent.server.flow_export import FlowExports
 from apps.chains.agent.server.loop import LoopProcess
 from apps.chains.agent.server.plane import ServerPlane
 from apps.chains.agent.server.reports import server_columns
+from apps.chains.agent.server.stages import ServerStages
 from apps.chains.agent.shared.plane import PlaneContext
 from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.formats.device_spec import ServerSpec, differs_only_in_views, parse_server_spec
@@ -28,6 +30,8 @@ class ServerForwarding:
     def __init__(self, context: PlaneContext) -> None:
         self._context, self._poller = context, context.poller
         self._plane = ServerPlane(context.device, HostContext(context.emit, self._pause))
+        self._stages = ServerStages(context.device, self._plane)
+        self._cores = ProgramCores(context.device, self._plane)
         self._fabric: PacketSocket | None = None
         self._loop: LoopProcess | None = None
         self._stopped: LoopProcess | None = None
@@ -111,6 +115,7 @@ class ServerForwarding:
         if self._stopped is not None:
             self._stopped.reap()
             self._stopped = None
+            self._stages.follow(time.monotonic())  # a process has ended or started
         return False
 
     def _pause(self) -> None:
@@ -140,6 +145,9 @@ class ServerForwarding:
         """Restart the NFs that hang or have waited."""
         for host in self._plane.hosts.values():
             host.check(now_s)
+        if self._loop is not None:  # this takes time, and packets must not wait for it
+            self._stages.follow(now_s)
+            self._cores.follow()
         self._exports.tick(now_s)
         for one in self._plane.instances.values():
             one.figures |= self._exports.status(one)
@@ -167,6 +175,7 @@ class ServerForwarding:
 
     def close(self) -> None:
         """End all processes."""
+        self._stages.close()
         for host in self._plane.hosts.values():
             host.close()
         self._exports.follow(())

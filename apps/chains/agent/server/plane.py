@@ -155,21 +155,23 @@ class ServerPlane:
             instance.function.load(self.saved[nf.key])
         return instance
 
-    def _instance(self, run: PathRun, operator: Operator) -> Instance | None:
+    def instance_of(self, run: PathRun, operator: Operator) -> Instance | None:
+        """Return the NF of an operator, if it runs here."""
         if operator.kind is not OperatorKind.NF or operator.server != self._device.name:
             return None
-        return self._places.get((run.spec.path, run.spec.epoch, operator.route, operator.nf_index or 0))
+        epoch = run.planned.spec.epoch
+        return self._places.get((run.spec.path, epoch, operator.route, operator.nf_index or 0))
 
     def _part(self, run: PathRun, operator: Operator) -> tuple[list[Operator], Operator]:
         """Return the functions that an operator stands for, a block's in the order of the chain, and its end."""
-        if self._instance(run, operator):
+        if self.instance_of(run, operator):
             return [operator], operator
         if operator.kind is not OperatorKind.MIRROR or operator.id in run.spec.groups:
             return [], operator
         found, ends = [], set()
         for hop in operator.next:
             one = run.by_id[hop.operator]
-            while self._instance(run, one):
+            while self.instance_of(run, one):
                 found.append(one)
                 one = run.by_id[one.next[0].operator]
             ends.add(one.id)
@@ -185,7 +187,7 @@ class ServerPlane:
         while True:
             operator = run.by_id[row.hops[0].operator]
             part, end = self._part(run, operator)
-            hosts = {instance.host for one in part if (instance := self._instance(run, one))}
+            hosts = {instance.host for one in part if (instance := self.instance_of(run, one))}
             if len(hosts) != 1 or not hosts <= {host or next(iter(hosts))}:
                 break
             if len(row.operators) + len(part) > PROGRAM_MAX:
@@ -200,7 +202,7 @@ class ServerPlane:
         """Return the record of each operator that frames may name, from other devices or from this one."""
         name, operators = self._device.name, run.spec.table.operators
         from_others = {hop.operator for one in operators if one.server != name for hop in one.next}
-        from_others |= set(run.spec.entries)
+        from_others |= set(run.spec.entries) - {one.entry for one in run.spec.segments if one.steps}
         wanted = [one.id for one in operators if one.server == name and one.id in from_others]
         wanted += [key for key in run.spec.groups if run.by_id[key].server != name]
         rows = {one.id: row for one in operators if one.server == name and (row := self._row(run, one))}
@@ -218,7 +220,7 @@ class ServerPlane:
         row, known = rows.get(operator.id), self._records.get((run.spec.path, operator.id, run.spec.epoch))
         if row is not None:
             exit = Exit(self._device, run, row.hops, rows)
-            instances = [one for function in row.operators if (one := self._instance(run, function))]
+            instances = [one for function in row.operators if (one := self.instance_of(run, function))]
             if isinstance(known, Lane) and known.exit.rows == exit.rows and known.instances == instances:
                 return known
             return Lane(run, row.operators, instances, row.blocks, exit)

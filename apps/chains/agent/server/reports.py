@@ -20,7 +20,7 @@ def server_columns(device: Device, instances: Iterable[Instance]) -> dict[str, l
     places = {place: one for one in instances for place in one.spec.places}
     columns: dict[str, list[object]] = {}
     at_s = round(time.time(), 3)
-    for run in device.runs.values():
+    for run in device.planned_runs:
         for operator in run.spec.table.operators:
             if operator.server != device.name and not run.counters[operator.id]:
                 continue

@@ -13,6 +13,7 @@ from typing import Any, Final
 from apps.chains.agent.hosts.packages.store_folders import assign_folders
 from apps.chains.agent.hosts.programs.live import is_running, merge_live, params_digest
 from apps.chains.agent.hosts.programs.third_party import foreign_nfs_check, is_foreign, start_timeout_s
+from apps.chains.agent.hosts.stages.links import remove_leftovers
 from apps.chains.agent.server.files import ServerFiles
 from apps.chains.agent.server.health import nf_health
 from apps.chains.agent.server.installed_types import InstalledType, TypeScanner
@@ -108,6 +109,7 @@ class Server(PlaneRole):
         assign_folders({}, self._context.state_dir / "nf-stores")
         await self._end_forwarder()  # its programs write into these folders
         await asyncio.to_thread(self._files.remove)
+        await asyncio.to_thread(remove_leftovers)
         await super().withdraw()
 
     async def detach(self, *, is_certain: bool) -> None:

@@ -5,6 +5,7 @@ each. Packets come in bursts, which shows service times at full load, then one b
 It prints one JSON object, all in microseconds:
 
     hop_us, local_hop_us    as in ``CostConstants``; the hop is one over a bridge, without network cards and cables
+    kernel_hop_us           into a program and out again, on the kernel's path; missing where that does not work
     TYPE.service_us_p50     the median for a packet in a burst
     TYPE.local_hop_us       what a lone packet takes beyond that and its two hops
 """
@@ -23,6 +24,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from apps.chains.agent.fast.functions import COMPILED
+from apps.chains.agent.server.kernel_trial import kernel_hop_us
 from apps.chains.agent.shared.forwarder_role import PlaneRole
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
@@ -154,8 +156,10 @@ def main() -> None:
     # Servers that share a machine, as those of the lab do, take turns: they would measure each other.
     with Path(sys.executable).open("rb") as shared:
         fcntl.flock(shared, fcntl.LOCK_EX)
+        steered_us = kernel_hop_us(_frame(1), LONE_EVERY_S)
         with TemporaryDirectory(prefix="nfv-trial-") as one, TemporaryDirectory(prefix="nfv-trial-") as other:
             figures = asyncio.run(_measure(_Listener(Path(one)), _Listener(Path(other))))
+    figures |= {} if steered_us is None else {"kernel_hop_us": steered_us}
     print(json.dumps({name: round(time_us, 2) for name, time_us in figures.items()}))
 
 

@@ -1,9 +1,10 @@
-"""Whether a role may take frames from an interface."""
+"""The interfaces from which a role takes frames: whether it may, and how the machine's own stack is kept off them."""
 
 import socket
 from typing import Final
 
 from nfvportal.datapath.linux.netlink import Link
+from nfvportal.datapath.linux.syscalls import write_sysctls
 
 _MASTERS: Final = {"bridge": "bridge", "bond": "bond", "team": "team", "openvswitch": "Open vSwitch datapath"}
 
@@ -20,3 +21,9 @@ def unfitness(name: str, link: Link | None) -> str:
         kind = _MASTERS.get(link.master_kind, link.master_kind or "interface")
         return f"{name} is a port of {kind} {socket.if_indextoname(link.master)}"
     return ""
+
+
+def keep_stack_off(name: str) -> None:
+    """Turn off the machine's own IPv6, ARP replies and forwarding on an interface. Raises ``OSError``."""
+    quiet = {"ipv6/conf/{}/disable_ipv6": "1", "ipv4/conf/{}/arp_ignore": "8", "ipv4/conf/{}/forwarding": "0"}
+    write_sysctls({f"net/{key.format(name)}": value for key, value in quiet.items()})

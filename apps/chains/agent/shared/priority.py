@@ -24,6 +24,13 @@ def match_tunnel_priority(forwarder_pid: int) -> None:
                 os.sched_setscheduler(thread, os.SCHED_RR, os.sched_param(SUPPORT_PRIORITY))
 
 
+def threads_of_children(pid: int) -> set[int]:
+    """Return the threads of a process's descendants, without its own."""
+    with contextlib.suppress(OSError):
+        return set(_threads_below(pid)) - {int(task.name) for task in Path(f"/proc/{pid}/task").iterdir()}
+    return set()
+
+
 def _threads_below(pid: int) -> Iterator[int]:
     """Yield the threads of a process and of its descendants. Any of them may end meanwhile."""
     with contextlib.suppress(OSError):

@@ -20,10 +20,14 @@ class Queue(Protocol):
 
 
 class PathRun:
-    """One epoch of one path on this device: what its operators did so far."""
+    """One epoch of one path on this device: what its operators did so far.
 
-    def __init__(self, spec: PathSpec) -> None:
-        self.spec = spec
+    Attributes:
+        planned: itself; of a steered form, the run of the plan's own table, whose counters it shares.
+    """
+
+    def __init__(self, spec: PathSpec, planned: "PathRun | None" = None) -> None:
+        self.spec, self.planned = spec, planned or self
         self.by_id = spec.table.by_id
         self.counters: dict[int, Counter[str]] = {operator.id: Counter() for operator in spec.table.operators}
         self.latencies_us: dict[int, list[float]] = {operator.id: [] for operator in spec.table.operators}
@@ -32,6 +36,9 @@ class PathRun:
         # Of merges: from the first branch to the last.
         self.waits_us: dict[int, list[float]] = {operator.id: [] for operator in spec.table.operators}
         self.merges: dict[int, Queue] = {}
+        if planned:
+            self.counters |= planned.counters
+            self.latencies_us, self.services_us = planned.latencies_us, planned.services_us
 
 
 class Device:
@@ -45,12 +52,21 @@ class Device:
 
     def install(self, paths: Iterable[PathSpec]) -> None:
         """Hold exactly these epochs; those that were there keep what they are doing."""
-        wanted = {(path.path, path.epoch): path for path in paths}
+        planned = {(path.path, path.epoch): path for path in paths}
+        forms = [(key, form) for key, path in planned.items() if (form := path.steered_form)]
+        wanted = planned | {(form.path, form.epoch): form for _, form in forms}
         for key in self.runs.keys() - wanted.keys():
             del self.runs[key]
-        for key, path in wanted.items():
+        for key, path in planned.items():
             # Same epoch, other addresses or limits: the table of an epoch never changes.
             self.runs.setdefault(key, PathRun(path)).spec = path
+        for key, form in forms:
+            self.runs.setdefault((form.path, form.epoch), PathRun(form, self.runs[key])).spec = form
+
+    @property
+    def planned_runs(self) -> list[PathRun]:
+        """The runs that the portal knows: all but the steered forms."""
+        return [run for run in self.runs.values() if run.planned is run]
 
 
 def trace_hop(

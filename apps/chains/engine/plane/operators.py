@@ -19,6 +19,8 @@ from nfvportal.common.errors import InvalidInputError
 OPERATORS_MAX = 255
 ROUTES_MAX = 8
 NEXT_MAX = 32
+# Of one step in the kernel, see ``stages``.
+BRANCHES_MAX = 6
 
 
 class OperatorKind(StrEnum):

@@ -11,6 +11,8 @@ import json
 import zlib
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from itertools import groupby
+from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from apps.chains.engine.appliances import TWO_SIDED
@@ -51,16 +53,19 @@ def port_numbers(chain: Chain, appliances: Mapping[str, Any]) -> dict[int, int]:
     return numbers
 
 
-def split_table(table: OperatorTable, ports: Mapping[int, int]) -> tuple[OperatorTable, tuple[Segment, ...]]:
+def split_table(
+    table: OperatorTable, ports: Mapping[int, int], stages: Mapping[int, int] = MappingProxyType({})
+) -> tuple[OperatorTable, tuple[Segment, ...]]:
     """Return a table with one route, cut around some NFs, and its segments in order; none if nothing is cut.
 
     Args:
         ports: NF index -> port number, from 1 to 65,535. None of these NFs is in a parallel block.
+        stages: NF index -> number of its row, see ``stages``. Each row becomes a segment too.
     """
-    if not any(one.nf_index in ports for one in table.operators):
+    if not any(one.nf_index in ports or one.nf_index in stages for one in table.operators):
         return table, ()
     *body, egress = table.operators
-    runs, rows, segments = list(_runs(body, ports)), [], []
+    runs, rows, segments = list(_runs(body, ports, stages)), [], []
     for number, (first, *rest) in enumerate(runs, 1):
         end = egress if number == len(runs) else replace(egress, id=egress.id + number)
         if first.kind is OperatorKind.MIRROR and any(
@@ -74,14 +79,13 @@ def split_table(table: OperatorTable, ports: Mapping[int, int]) -> tuple[Operato
     return OperatorTable(table.first, tuple(rows)), tuple(segments)
 
 
-def _runs(operators: list[Operator], ports: Mapping[int, int]) -> Iterator[list[Operator]]:
+def _runs(
+    operators: list[Operator], ports: Mapping[int, int], stages: Mapping[int, int]
+) -> Iterator[list[Operator]]:
     """Yield the operators of each segment. A table lists an operator after all that lead to it."""
-    run: list[Operator] = []
-    for operator in operators:
-        if operator.nf_index in ports:
-            yield from filter(None, (run, [operator]))
-            run = []
-        else:
-            run.append(operator)
-    if run:
-        yield run
+
+    def cut_of(operator: Operator) -> tuple[int, int]:
+        index = -1 if operator.nf_index is None else operator.nf_index
+        return ports.get(index, 0), stages.get(index, 0)
+
+    return (list(run) for _, run in groupby(operators, cut_of))

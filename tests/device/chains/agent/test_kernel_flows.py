@@ -115,7 +115,7 @@ def test_a_flow_is_rewritten_and_forwarded_only_during_its_lease(family: int) ->
         bed.socket_of(2, PORT + 1) as server,
     ):
         (frame,) = bed.frames(bed.send(100)[0])
-        entry = kernel.entry_at(kernel.add(key_of(0, frame), FIRST_LEASE))
+        entry = kernel.entry_at(kernel.add(key_of(0, frame), FIRST_LEASE, 1))
         port_at = len(frame) - 100 - 6
         addresses = frame[port_at - 2 - (8 if family == socket.AF_INET else 32) : port_at]
         (port_sum,) = struct.unpack("=H", (1).to_bytes(2))

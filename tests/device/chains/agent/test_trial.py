@@ -1,6 +1,7 @@
 """A server measures itself, as a device that joined by the portal's line does: from the agent's archive."""
 
 import json
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -11,6 +12,8 @@ from nfvportal.datapath.plane.jit.directory import cache_directory
 from nfvportal.portal.fleet.agent_archive import agent_archive
 from tests.device.in_namespace import in_namespace, ip_json
 from tests.support.rack import loops_ensure
+
+IS_ROOT = os.geteuid() == 0
 
 
 def test_every_type_of_ours_that_computes_is_tried() -> None:
@@ -30,5 +33,6 @@ def test_classifier_and_server_carry_every_type_without_a_checkout(tmp_path: Pat
     assert done.returncode == 0, done.stderr
     figures = json.loads(done.stdout)
     assert figures["hop_us"] > 0
+    assert (figures.get("kernel_hop_us", 0) > 0) == IS_ROOT
     assert all(figures[f"{slug}.service_us_p50"] > 0 for slug in TRIED)
     assert ip_json("link") == before

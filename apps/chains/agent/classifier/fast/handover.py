@@ -42,7 +42,7 @@ class Flow(Record):
 
     next = word()  # in its hash bucket
     route = word()
-    fork = word()
+    fork = word()  # 0 behind a stage
     entry = word()  # its ``KernelEntry``
     lease_at = word()
     size = word()  # of ``headers``

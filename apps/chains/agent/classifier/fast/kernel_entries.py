@@ -6,6 +6,7 @@ Times are monotonic nanoseconds.
 
 from typing import Final
 
+from apps.chains.agent.classifier.matching import SIDES_MAX
 from nfvportal.datapath.plane.frame_ring import sum_of
 from nfvportal.datapath.plane.headers import L4, PROTO, UDP, VERSION
 from nfvportal.datapath.plane.jit.kernels import inlined
@@ -22,17 +23,18 @@ class KernelEntry(Record):
     punted_ns = word()  # when a packet last went to user space
     packets = word()
     ip_bytes = word()
+    target = word()  # the index of the interface that it leaves by
     action = room(0)
     address_sum = room(4, align=4)  # what the new addresses add to checksums
     port_sum = room(4, align=4)
-    sum_at = room(4, align=4)  # the offset of the transport checksum
+    sum_at = room(4, align=4)  # the offset of the transport checksum; 0 if nothing is rewritten
     sum_flags = room(4, align=4)
     new_flow = room(36, align=4)  # addresses and ports
     new_mac = room(6, align=4)
     padding = room(0, align=LINE_BYTES)
 
 
-FIRST_LEASE: Final = 2
+FIRST_LEASE: Final = SIDES_MAX
 _KEEPS_ZERO_SUM: Final = 0x20  # BPF_F_MARK_MANGLED_0
 
 
@@ -52,7 +54,9 @@ def write_action(entry: int, before: int, after: int, seen: int) -> None:
         (sum_of(new - addresses, new) - sum_of(old - addresses, old)) % 0xFFFF,
     )
     store32(entry + KernelEntry.port_sum, (sum_of(new, new + 4) - sum_of(old, old + 4)) % 0xFFFF)
-    store32(entry + KernelEntry.sum_at, (34 if addresses == 8 else 54) + (6 if is_udp else 16))
+    is_changed = memcmp(before, after, 6) or memcmp(old - addresses, new - addresses, addresses + 4)
+    sum_at = (34 if addresses == 8 else 54) + (6 if is_udp else 16)
+    store32(entry + KernelEntry.sum_at, sum_at if is_changed else 0)
     store32(entry + KernelEntry.sum_flags, _KEEPS_ZERO_SUM if is_udp else 0)
     memcpy(entry + KernelEntry.new_flow, new - addresses, addresses + 4)
     memcpy(entry + KernelEntry.new_mac, after, 6)

@@ -7,6 +7,7 @@ back to ``classifier/loop.py`` one by one, in order.
 from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import pairwise
 from socket import inet_aton
 from statistics import median
 
@@ -20,13 +21,22 @@ from apps.chains.agent.classifier.fast.sides import FABRIC_AT, Side, carry, clas
 from apps.chains.agent.classifier.fast.stacking import take_punted
 from apps.chains.agent.classifier.fast.stand_ins import Workspace
 from apps.chains.agent.classifier.fast.tracking import ConnectionTracker
-from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow, RouteFlow, Rules
+from apps.chains.agent.classifier.matching import (
+    EGRESS,
+    FIRST_PORT,
+    INGRESS,
+    SIDES_MAX,
+    PathFlow,
+    RouteFlow,
+    Rules,
+)
 from apps.chains.agent.fast.arrivals import FrameTable
 from apps.chains.agent.fast.exits import NIL, TRACED, Exit, Out, Outbox, Traced
 from apps.chains.agent.fast.functions import rule_table
 from apps.chains.agent.fast.senders import Sender
 from apps.chains.agent.shared.reports import bins_of
-from apps.chains.agent.shared.runs import Device, Emit, trace_hop
+from apps.chains.agent.shared.runs import Device, Emit, PathRun, trace_hop
+from apps.chains.agent.shared.stage_ports import stage_name
 from apps.chains.engine.packets.replies import reply_frame
 from apps.chains.engine.plane.operators import Hop, OperatorKind
 from apps.chains.engine.plane.return_path import return_number
@@ -66,6 +76,7 @@ class ClassifierPlane:
         frame_max: length of the longest frame that a path takes, at most ``PACKET_MAX``.
         host_tables: the hosts at ingress and egress.
         is_offloading: whether busy flows become ``candidates``, from the next ``hold`` on.
+        is_eager: whether short and slow flows through stages do too, likewise.
         handover: the flows that are offloaded, or about to be.
         two_sided: the segments of the active epochs that are two-sided NFs, in order.
         current: the neighbours that know pieces and probes, from the next ``use_readers`` on.
@@ -84,13 +95,21 @@ class ClassifierPlane:
         self.untouched, self.frame_max = 0, FRAME_MAX
         self.stepped: Stepped | None = None
         self._device, self._flows, self._emit = device, flows, emit
-        self.outbox, self._bursts = Outbox(), (Burst(), Burst())
+        self.outbox, self._bursts = Outbox(), defaultdict[int, Burst](Burst)
+        self._stages: Mapping[str, int] = {}
+        self._ports: Collection[int] = ()
+        self.is_eager = True
         self._table, self._cut = FrameTable(), FrameList()
         self.outbox.set(Out.table, self._table.address)
-        self._work, self._sides = SharedMemory(Workspace.BYTES), SharedMemory(FABRIC_AT + Side.BYTES)
+        self._work, self._sides = SharedMemory(Workspace.BYTES), SharedMemory(SIDES_MAX * Side.BYTES)
         self.is_offloading, self._candidates, self.handover = False, Mailbox(FRAMES_MAX), HandoverTable()
         self._work.fill(
-            {Workspace.candidates: self._candidates.address, Workspace.handover: self.handover.address}
+            {
+                Workspace.candidates: self._candidates.address,
+                Workspace.handover: self.handover.address,
+                Workspace.sides: self._sides.address,
+                Workspace.side_count: FIRST_PORT,
+            }
         )
         self.current: Collection[bytes] = ()
         self._readers: Mapping[bytes, int] = {}
@@ -107,7 +126,7 @@ class ClassifierPlane:
     @property
     def refused(self) -> int:
         """Frames that neither side's interface took so far."""
-        return self._work.get(Workspace.failed) + sum(burst.refused for burst in self._bursts)
+        return self._work.get(Workspace.failed) + sum(burst.refused for burst in self._bursts.values())
 
     def follow(self, first: Sequence[Rules], second: Sequence[Rules] = (Rules(()), Rules(()))) -> None:
         """Use these rules for the first and the second layer, each by the side that frames come in at."""
@@ -128,12 +147,30 @@ class ClassifierPlane:
         return rule_table(((match, self._forks[path].address) for path, match in rules.rules), 0)
 
     def _link_layers(self) -> None:
-        for (path, index), record in self._paths.items():
-            second = self._second_rules[record.flow.side] if path in self._first_paths else None
+        for (path, _), record in self._paths.items():
+            is_matched = record.is_last and path in self._first_paths
+            second = self._second_rules[record.flow.side] if is_matched else None
             record.set_tracked(path in self.tracker.forks)
-            record.continue_with(
-                0 if record.is_last else self._paths[path, index + 1].address, second.address if second else 0
-            )
+            record.link(second.address if second else 0, self._sides.address + record.target * Side.BYTES)
+
+    def use_ports(self, stages: Mapping[str, int], sockets: Mapping[int, PacketSocket]) -> None:
+        """Reach stages by these ports. ``stages``: the number of each one's LAN port, by name."""
+        self._stages, self._ports = stages, list(sockets)
+        for number in range(FIRST_PORT, SIDES_MAX):
+            self._sides.set(number * Side.BYTES + Side.socket, -1)
+        for number, port in sockets.items():
+            self._bind_side(number, port)
+        self._work.set(Workspace.side_count, max(sockets, default=FIRST_PORT - 1) + 1)
+        self.hold()
+
+    def stages_of(self, path: int) -> list[Route]:
+        """Return the records that lead into the stages of a path, in order."""
+        return [one for (number, _), one in self._paths.items() if number == path and one.entry_port]
+
+    def around(self, port: int) -> tuple[Route, Route] | None:
+        """Return the stage that a port leads out of, and the record behind it; ``None`` if no active epoch has it."""
+        stage = next((one for one in self._paths.values() if one.exit_port == port), None)
+        return (stage, self._paths[stage.run.spec.path, stage.index + 1]) if stage else None
 
     def translate(self, paths: Collection[int]) -> None:
         """Readdress frames on these paths; for a return path, learn the hosts from its forward direction."""
@@ -158,7 +195,14 @@ class ClassifierPlane:
                 max(0, min((readers.get(mac, 0) for mac in macs), default=0) - HEADER_BYTES),
                 is_offloading=self.is_offloading,
                 is_current=all(mac in self.current for mac in macs),
+                is_eager=self.is_eager,
             )
+
+    def set_eager(self, is_eager: bool) -> None:
+        """Change ``is_eager`` at once."""
+        if is_eager != self.is_eager:
+            self.is_eager = is_eager
+            self.use_readers(self._readers)
 
     def hold(self) -> None:
         """Follow other epochs or addresses."""
@@ -177,25 +221,46 @@ class ClassifierPlane:
             run = self._device.runs.get((path, flow.epoch))
             if run is None:
                 continue
-            for route, entry in enumerate(run.spec.entries):
-                if route == len(flow.routes):
-                    flow.routes.append(RouteFlow())
-                exit = Exit(self._device, run, (Hop(entry),))
-                self._paths[path, route] = Route(flow, route, run, exit, before.get((path, route)))
+            self._add_routes(flow, run, before)
             for operator in run.spec.table.operators:
                 if operator.kind is OperatorKind.EGRESS and not run.spec.segments:
                     records[path, operator.id, flow.epoch] = self._paths[path, operator.route].address
             for index, segment in enumerate(run.spec.segments):
                 records[path, segment.exit, flow.epoch] = self._paths[path, index].address
-                if segment.port:
+                if segment.port and not self._paths[path, index].is_direct:
                     records[path, 0, segment.port] = self._paths[path, index].address
         self._table.hold(records)
+        behind = {one.source: one for one in self._paths.values() if one.source in self._ports}
+        for port in self._ports:
+            self._sides.set(port * Side.BYTES + Side.record, behind.get(port, self._closed).address)
         self.two_sided = [one for one in self._paths.values() if one.segment and one.segment.port]
         self._link_layers()
         self.translate(self._translating)
         self.use_readers(self._readers)
         for path, flow in self._flows.items():
             self._write_fork(path, flow)
+
+    def _add_routes(self, flow: PathFlow, run: PathRun, before: Mapping[tuple[int, int], Route]) -> None:
+        spec, entries = run.spec, run.spec.entries
+        ports = [self._stages.get(stage_name(spec, one), 0) for one in spec.segments] or [0] * len(entries)
+        if ports[-1]:
+            entries, ports = [*entries, entries[-1]], [*ports, 0]
+        routes = []
+        for index, (entry, port) in enumerate(zip(entries, ports, strict=True)):
+            if index == len(flow.routes):
+                flow.routes.append(RouteFlow())
+            exit, key = Exit(self._device, run, (Hop(entry),)), (spec.path, index)
+            self._paths[key] = Route(flow, index, run, exit, before.get(key), port)
+            routes.append(self._paths[key])
+        for one, following in pairwise(routes if spec.segments else ()):
+            if one.entry_port:
+                one.target, following.source, following.is_fed = one.entry_port, one.exit_port, True
+            elif following.entry_port:
+                one.target = following.entry_port
+            else:
+                one.following = following
+        for one in [each for each in routes if each.is_offloadable_leg][1:]:
+            one.counts_offload = False
 
     def _write_fork(self, path: int, flow: PathFlow) -> None:
         """Lead a path to its routes; one that lacks its table leads to a record that is never open."""
@@ -233,18 +298,23 @@ class ClassifierPlane:
             self._forks[path].set(Fork.now_s, now_s)
 
     def count(self) -> None:
-        """Bring latencies and reasons of drops up to date. Later segments add their medians to the first one's."""
-        later_us: dict[int, float] = defaultdict(float)
-        for (path, _), record in reversed(self._paths.items()):
-            latencies_us, bins = record.count()
-            if not record.is_first:
-                later_us[path] += median(latencies_us or [0])
-                continue
-            if later_us[path] and latencies_us:
-                latencies_us = [one + round(later_us[path]) for one in latencies_us]
-                bins = bins_of(latencies_us) or bins
-            record.flow.latencies_us += latencies_us
-            record.flow.bins = [one + other for one, other in zip(record.flow.bins, bins, strict=True)]
+        """Bring latencies and reasons of drops up to date. Other segments add their medians to one segment's."""
+        parts: dict[PathFlow, list[list[float]]] = defaultdict(list)
+        for record in self._paths.values():
+            flow, (latencies_us, bins), is_skipped = record.flow, record.count(), record.take_is_skipped()
+            if not record.run.spec.segments:
+                flow.latencies_us += latencies_us
+                flow.bins = [one + other for one, other in zip(flow.bins, bins, strict=True)]
+            elif record.segment and record.segment.steps:
+                parts[flow].append(flow.stages_us.pop(record.exit_port, []))
+            elif not (is_skipped and record.run.planned is not record.run):  # those would be of probes
+                parts[flow].append(list(latencies_us))
+        for flow, found in parts.items():
+            first, *others = [one for one in found if one] or [[]]
+            added_us = round(sum(map(median, others)))
+            flow.latencies_us += (summed_us := [one + added_us for one in first])
+            bins = bins_of(summed_us) or [0] * len(flow.bins)
+            flow.bins = [one + other for one, other in zip(flow.bins, bins, strict=True)]
 
     def _give(self) -> None:
         for (path, _), record in self._paths.items():
@@ -263,12 +333,12 @@ class ClassifierPlane:
             self.launch_on(record, frame, at_us, flags, fabric)
         return record is not None
 
-    def following(self, record: Route) -> Route | None:
-        """Return the next segment of a path."""
-        return None if record.is_last else self._paths[record.run.spec.path, record.index + 1]
-
     def launch_on(self, record: Route, frame: bytes, at_us: int, flags: int, fabric: PacketSocket) -> None:
-        """Send one packet onto a route or segment."""
+        """Send one packet onto a route or segment. One with flags reaches a stage by the fabric."""
+        if record.is_direct and not flags:
+            record.flow.counters["out"] += record.is_last
+            self._hand_on(record, frame, at_us)
+            return
         self.outbox.set(Out.descriptor, fabric.out)
         self._work.write(Workspace.long, frame)
         record.give(True, self.stepped)
@@ -288,8 +358,8 @@ class ClassifierPlane:
         return [(routes[record], headers) for record, headers in found if record in routes]
 
     def fork_of(self, route: Route) -> int:
-        """Return the address of the fork that leads to a route."""
-        return self._forks[route.run.spec.path].address
+        """Return the address of the fork that leads to a route; 0 if a stage does."""
+        return self._forks[route.run.spec.path].address if route.is_first else 0
 
     def probe(self, flows: Sequence[int], task: int, now_us: int) -> Sequence[int]:
         """Do a task of ``launch_probes`` with the flows at these addresses; return their states."""
@@ -304,18 +374,24 @@ class ClassifierPlane:
         """Give the fast path its sockets."""
         for number, side in enumerate(sides):
             second = self._second_rules[number]
-            fields = {
-                Side.socket: side.fileno(),
-                Side.ring: side.ring,
+            rules = {
                 Side.rules: self._rules[number].address,
                 Side.second_rules: second.address if second else 0,
-                Side.sender + Sender.descriptor: side.out,
-                Side.sender + Sender.burst: self._bursts[number].address,
             }
-            self._sides.fill(fields, number * Side.BYTES)
+            self._sides.fill(rules, number * Side.BYTES)
+            self._bind_side(number, side)
         self._sides.fill({Side.socket: fabric.fileno(), Side.ring: fabric.ring}, FABRIC_AT)
         self._work.set(Workspace.segment_max, self.frame_max)
         self.outbox.set(Out.descriptor, fabric.out)
+
+    def _bind_side(self, number: int, side: PacketSocket) -> None:
+        fields = {
+            Side.socket: side.fileno(),
+            Side.ring: side.ring,
+            Side.sender + Sender.descriptor: side.out,
+            Side.sender + Sender.burst: self._bursts[number].address,
+        }
+        self._sides.fill(fields, number * Side.BYTES)
 
     def _record(self, path: int, frame: bytes) -> Route | None:
         """Return the record of the route that a packet takes."""
@@ -327,7 +403,7 @@ class ClassifierPlane:
         """Carry packets until the time is over or something else is to be done."""
         self._bind(fabric, sides)
         self._give()
-        carry(waiter.address, self.outbox.address, self._work.address, self._sides.address)
+        carry(waiter.address, self.outbox.address, self._work.address)
         now_us = waiter.time_us()
         self._settle(fabric, now_us)
         self._handle_punted(now_us)
@@ -360,6 +436,23 @@ class ClassifierPlane:
     ) -> Iterator[bytes]:
         """Take a burst that comes in at a side; yield what must be looked at, in order."""
         self._bind(fabric, (opened, other) if side == INGRESS else (other, opened))
+        yield from self._take_burst(side, opened, fabric, now_us)
+
+    def take_from_port(
+        self,
+        port: int,
+        opened: PacketSocket,
+        sides: Sequence[PacketSocket],
+        fabric: PacketSocket,
+        now_us: int,
+    ) -> Iterator[bytes]:
+        """Like ``take_in``, for the port of a stage."""
+        self._bind(fabric, sides)
+        yield from self._take_burst(port, opened, fabric, now_us)
+
+    def _take_burst(
+        self, side: int, opened: PacketSocket, fabric: PacketSocket, now_us: int
+    ) -> Iterator[bytes]:
         yield from self._classify(side, opened, opened.ring, receive(opened.ring), now_us)
         fabric.dropped += self.outbox.take(Out.refused)
         give_back(opened.ring)
@@ -368,13 +461,17 @@ class ClassifierPlane:
         self, side: int, opened: PacketSocket, ring: int, count: int, now_us: int
     ) -> Iterator[bytes]:
         number = left_off(ring)
-        own, other = (self._sides.address + each * Side.BYTES for each in (side, 1 - side))
+        own, other = (self._sides.address + each * Side.BYTES for each in (side, int(side == INGRESS)))
         self._give()
         while number < count:
             number = classify(
                 self.outbox.address, self._work.address, ring, number, count, own, other, now_us
             )
-            if number < count:
+            if self._work.get(Workspace.punted_bytes):
+                self._take(now_us)
+                self._handle_punted(now_us)
+                self._give()
+            elif number < count:
                 frame = frame_copy(ring, number)
                 self._take(now_us)
                 if frame:
@@ -396,11 +493,11 @@ class ClassifierPlane:
     ) -> Iterator[bytes]:
         """Take a burst that comes from the fabric; yield the frames that mean nothing here."""
         count, number = receive(fabric.ring), left_off(fabric.ring)
-        outbox, work, sides = self.outbox.address, self._work.address, self._sides.address
+        outbox, work = self.outbox.address, self._work.address
         self._bind(fabric, (ingress, egress))
         self._give()
         while number < count:
-            number = release(outbox, work, fabric.ring, number, count, sides, now_us)
+            number = release(outbox, work, fabric.ring, number, count, now_us)
             if self._work.get(Workspace.punted_bytes):
                 self._take(now_us)
                 self._handle_punted(now_us)

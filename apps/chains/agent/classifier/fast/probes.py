@@ -1,15 +1,22 @@
 """Sends probes: the headers of an offloaded flow, in place of the packets that skipped the chain since the last one."""
 
-from apps.chains.agent.classifier.fast.handover import ENDED, UNDECIDED, Flow, Handover, end_flow
+from apps.chains.agent.classifier.fast.handover import ENDED, UNDECIDED, Flow, Handover, end_flow, take_result
 from apps.chains.agent.classifier.fast.kernel_entries import KernelEntry
 from apps.chains.agent.classifier.fast.parking import Parked, park, room_for
-from apps.chains.agent.classifier.fast.routes import RouteRecord, note_packet, route_in, send_packet
+from apps.chains.agent.classifier.fast.routes import (
+    BUSY_IF_EAGER,
+    RouteRecord,
+    note_packet,
+    route_in,
+    send_packet,
+)
 from apps.chains.agent.classifier.fast.stand_ins import Workspace, discard_until, piece_for, weigh
 from apps.chains.agent.classifier.fast.tracking import renew_connection
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, STAND_IN, flush
 from nfvportal.datapath.plane.headers import BACK, read_plain
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.memory import add64, load64, store8, store64
+from nfvportal.datapath.plane.rule_table import rule_value
 from nfvportal.datapath.plane.system_calls import memcpy
 from nfvportal.datapath.plane.waiting import now_ns
 
@@ -31,6 +38,8 @@ def _is_idle(flow: int, at_ns: int) -> bool:
         return False
     store64(flow + Flow.checked_ns, at_ns)
     store64(flow + Flow.checked_packets, packets)
+    if load64(load64(flow + Flow.route) + RouteRecord.busy_packets) == BUSY_IF_EAGER:
+        return since_ns != 0 and packets == before
     return since_ns != 0 and (packets - before) * _GAP_NS_MAX < at_ns - since_ns
 
 
@@ -91,6 +100,16 @@ def _send(outbox: int, work: int, flow: int, packets: int, ip_bytes: int, now_us
     send_packet(outbox, route, probe, size, STAND_IN | HEADER_ONLY | PROBE, now_us)
 
 
+@inlined
+def _confirm(work: int, flow: int, seen: int, at_ns: int) -> None:
+    """Answer in place of a route without NFs: the flow stays as it is, unless a second path takes it."""
+    route = load64(flow + Flow.route)
+    rules = load64(route + RouteRecord.next_rules)
+    result = 0 if rules and rule_value(0, rules, seen) else flow + Flow.headers
+    store64(flow + Flow.first_id, 1)
+    take_result(load64(work + Workspace.handover), flow, route, 1, result, seen, at_ns)
+
+
 @compiled
 def launch_probes(outbox: int, work: int, flows: int, count: int, task: int, now_us: int) -> None:
     """Probe the flows whose addresses lie at ``flows``, and replace each address by the flow's state.
@@ -104,14 +123,15 @@ def launch_probes(outbox: int, work: int, flows: int, count: int, task: int, now
         if load64(work + Workspace.tracker):
             side = load64(load64(flow + Flow.route) + RouteRecord.is_return)
             renew_connection(load64(work + Workspace.tracker), seen + side * BACK, 0)
-        is_on_route = route_in(load64(flow + Flow.fork), flow + Flow.headers, seen) == load64(
-            flow + Flow.route
-        )
-        is_allowed = load64(load64(flow + Flow.route) + RouteRecord.busy_packets) != 0
+        route, fork = load64(flow + Flow.route), load64(flow + Flow.fork)
+        is_on_route = not fork or route_in(fork, flow + Flow.headers, seen) == route
+        is_allowed = load64(route + RouteRecord.busy_packets) != 0
         if task != CHECK or not (is_on_route and is_allowed) or _is_idle(flow, at_ns):
             end_flow(flow)
         packets, ip_bytes = _report(flow)
-        if task != END_SILENTLY and (packets or _is_worth_asking(flow)):
+        if load64(route + RouteRecord.is_direct):
+            _confirm(work, flow, seen, at_ns)
+        elif task != END_SILENTLY and (packets or _is_worth_asking(flow)):
             _send(outbox, work, flow, packets, ip_bytes, now_us, at_ns)
         store64(place, load64(flow + Flow.state))
     flush(outbox)

@@ -5,6 +5,7 @@ current values of the path's ``PathFlow``, which afterwards gets the results. Ru
 chooses among the records of its routes as ``PathFlow.route_of`` does.
 """
 
+from collections import Counter
 from typing import Final
 
 from apps.chains.agent.classifier.fast.next_hops import Notes, note_entry, readdress
@@ -59,6 +60,8 @@ from nfvportal.datapath.plane.shared_memory import SharedMemory
 AS_SEGMENTS, AS_PAYLOAD, AS_HEADERS, AS_PIECES = range(4)
 # Where NFs must release a flow first, the many short ones that they never release are not worth a probe.
 _BUSY, _BUSY_IF_RELEASED = 64, 250
+# Each pass through user space adds to a stage's latency, so there the kernel takes short and slow flows too.
+BUSY_IF_EAGER: Final = 2
 _MODES: Final = {
     LongFrames.SEGMENTS: AS_SEGMENTS,
     LongFrames.PAYLOAD: AS_PAYLOAD,
@@ -88,6 +91,8 @@ class RouteRecord(Record):
     exit = word()
     epoch = word()
     is_return = word()
+    is_direct = word()  # it has no NFs: it leads into a stage, or from the last one out
+    side = word()  # by which packets leave, unless another record takes them
     long_frames = word()
     piece_max = word()
     busy_packets = word()  # a flow with this many within a second is worth offloading; 0 if none is
@@ -258,17 +263,30 @@ def came_back(outbox: int, record: int, frame: int, now_us: int) -> int:
 
 
 class Route:
-    """The record of a path's route or segment; it takes the place of the one ``before``, to which known flows lead."""
+    """The record of a path's route or segment; it takes the place of the one ``before``, to which known flows lead.
 
-    def __init__(self, flow: PathFlow, route: int, run: PathRun, exit: Exit, before: "Route | None") -> None:
+    Args:
+        route: its index. Behind a path's last stage there is one more record, without a segment.
+        ports: if the segment is a stage, the number of its LAN port. The WAN port has the next.
+
+    Attributes:
+        following: the record that takes what comes out. Without one, that leaves by the side or port ``target``.
+        is_fed: whether its packets come from a side or a port, so that the kernel could take them there.
+    """
+
+    def __init__(
+        self, flow: PathFlow, route: int, run: PathRun, exit: Exit, before: "Route | None", ports: int = 0
+    ) -> None:
         self.flow, self.run, self.exit = flow, run, exit
         self.numbers, segments = flow.routes[route], run.spec.segments
-        self.index, self.segment = route, segments[route] if segments else None
-        self.is_first, self.is_last = not (segments and route), route >= len(segments) - 1
-        # A packet enters its path once, and leaves it once.
-        self._uncounted = {
-            name for name, counts in (("in", self.is_first), ("out", self.is_last)) if not counts
-        }
+        self.index, self.segment = route, segments[route] if route < len(segments) else None
+        self.entry_port, self.exit_port = (ports + flow.side, ports + 1 - flow.side) if ports else (0, 0)
+        self.is_first, self.is_last = not (segments and route), route >= len(segments) - 1 and not ports
+        self.is_direct = bool(ports or (segments and not self.segment))
+        self.following: Route | None = None
+        self.source, self.target, self.is_fed = flow.side, 1 - flow.side, self.is_first
+        self.counts_offload = True
+        self._recent = Counter[str]()
         self._memory: SharedMemory = before._memory if before else SharedMemory(RouteRecord.BYTES)
         self.address = self._memory.address
         self._memory.fill(
@@ -276,27 +294,48 @@ class Route:
                 RouteRecord.exit: exit.address,
                 RouteRecord.epoch: run.spec.epoch,
                 RouteRecord.is_return: flow.side == EGRESS,
+                RouteRecord.is_direct: self.is_direct,
                 RouteRecord.replies + Replies.may_reply: run.spec.may_reply,
             }
         )
+
+    @property
+    def table_flows(self) -> int:
+        """The size of the smallest table that offloaded flows of its path fill."""
+        spec = self.run.spec
+        return min((one.table_flows for one in spec.segments if one.table_flows), default=spec.table_flows)
+
+    @property
+    def is_offloadable_leg(self) -> bool:
+        """Whether the kernel may carry its flows to or from a stage."""
+        is_decided = self.is_direct or bool(
+            self.segment and self.segment.table_flows and not self.segment.stage
+        )
+        return is_decided and self.is_fed and not self.following
 
     def use(self, sources: int, next_hops: int) -> None:
         """Learn sources into one host table and look next hops up in another, by their addresses; 0 for neither."""
         self._memory.fill({Notes.sources: sources, Notes.next_hops: next_hops}, RouteRecord.notes)
 
-    def continue_with(self, segment: int, rules: int) -> None:
-        """Give what comes out to a record, or match it against a rule table, or with 0 for both send it."""
-        self._memory.fill({RouteRecord.next_segment: segment, RouteRecord.next_rules: rules})
+    def link(self, rules: int, side: int) -> None:
+        """Give what comes out to ``following``; else match it against a rule table, if any; else send it by a side."""
+        segment = self.following.address if self.following else 0
+        self._memory.fill(
+            {RouteRecord.next_segment: segment, RouteRecord.next_rules: rules, RouteRecord.side: side}
+        )
 
     def set_tracked(self, is_tracked: bool) -> None:
         """Note the connections that leave its path, or stop that."""
         self._memory.set(RouteRecord.tracked_path, self.run.spec.path if is_tracked and self.is_last else 0)
 
-    def allow_stand_ins(self, piece_max: int, *, is_offloading: bool, is_current: bool) -> None:
+    def allow_stand_ins(
+        self, piece_max: int, *, is_offloading: bool, is_current: bool, is_eager: bool
+    ) -> None:
         """Use the shortcuts of the path's spec, with stand-ins up to this length; with 0, use none.
 
         Args:
             is_current: whether all servers of the path know pieces and probes.
+            is_eager: whether short and slow flows through stages are offloaded.
         """
         spec = self.run.spec
         part = self.segment or spec
@@ -305,6 +344,8 @@ class Route:
         busy_packets = (_BUSY if spec.is_offloadable else _BUSY_IF_RELEASED) * (
             is_offloading and is_offloadable
         )
+        if is_offloading and self.is_offloadable_leg:
+            busy_packets = BUSY_IF_EAGER if is_eager else _BUSY
         self._memory.fill(
             {
                 RouteRecord.long_frames: mode if piece_max else AS_SEGMENTS,
@@ -338,12 +379,24 @@ class Route:
         for name, count in zip(
             _COUNTERS, memory.get_array(RouteRecord.counters, len(_COUNTERS)), strict=True
         ):
-            if count and name not in self._uncounted:
-                self.flow.counters[name] += count
+            if count:
+                self._recent[name] += count
+                self.flow.counters[name] += count * self._counts(name)
         if numbers.next_id != known_id:
             numbers.mark_sent(now_us)
             self.exit.count(numbers.next_id - known_id)
         numbers.forget_marks()
+
+    def _counts(self, name: str) -> bool:
+        """A packet enters its path once, leaves it once, and is offloaded once."""
+        if name.startswith("offloaded"):
+            return self.counts_offload
+        return self.is_first if name == "in" else self.is_last if name == "out" else True
+
+    def take_is_skipped(self) -> bool:
+        """Return whether most packets since the last call were offloaded."""
+        recent, self._recent = self._recent, Counter()
+        return 2 * recent["offloaded"] > recent["in"]
 
     def count(self) -> tuple[list[int], list[int]]:
         """Move who dropped packets and suppressed replies to the flow; return the new latencies and their histogram."""

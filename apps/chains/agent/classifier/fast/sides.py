@@ -37,6 +37,7 @@ from apps.chains.agent.classifier.fast.stand_ins import (
     segments_of,
     take_back,
 )
+from apps.chains.agent.classifier.matching import FABRIC
 from apps.chains.agent.fast.arrivals import NOT_MINE, record_of
 from apps.chains.agent.fast.coalescing import Joined, finish_joined, join_piece
 from apps.chains.agent.fast.exits import NIL, REJECT, REPLY, STAND_IN, Out, flush, id_of, open_outbox
@@ -44,7 +45,7 @@ from apps.chains.agent.fast.pieces import MSS_SHIFT, PIECE, flags_of
 from apps.chains.agent.fast.senders import Sender, queue_frame, send_queued
 from apps.chains.engine.plane.shim import FLAGS_AT, HEADER_BYTES, PATH_AT, TRAILER_BYTES
 from nfvportal.datapath.plane.frame_ring import DONE, frame_at, frame_size, give_back, leave_off, receive
-from nfvportal.datapath.plane.headers import IP_BYTES, L3, header_bytes, read_plain
+from nfvportal.datapath.plane.headers import IP_BYTES, L3, SEEN_BYTES, header_bytes, read_plain
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.long_frames import mss_of, peek_long, read_long, send_long
 from nfvportal.datapath.plane.memory import add64, load8, load64, store64
@@ -54,16 +55,17 @@ from nfvportal.datapath.plane.waiting import now_ns, ready_at, time_us, wait
 
 
 class Side(Record):
-    """The ingress, the egress or the fabric, which has only the first two fields. The three lie in this order."""
+    """The ingress, the egress, the fabric, which has only the first two fields, or the port of a stage."""
 
     socket = word()  # of the ring; it also sends long frames
     ring = word()
     rules = word()
     second_rules = word()  # 0 if the second layer is empty
+    record = word()  # of a port, in place of rules: it takes all that comes in
     sender = room(Sender.BYTES)  # of other frames
 
 
-FABRIC_AT: Final = 2 * Side.BYTES
+FABRIC_AT: Final = FABRIC * Side.BYTES
 
 
 @inlined
@@ -73,8 +75,42 @@ def _send_whole(work: int, side: int, frame: int, size: int, seen: int) -> None:
 
 
 @compiled
-def forward_itself(work: int, flow: int, ring: int, number: int, size: int, seen: int, other: int) -> None:
-    """Send a frame of an offloaded flow to the side ``other``, or hold it; see ``handover``."""
+def flush_sides(work: int) -> None:
+    """Send what waits at all sides and ports."""
+    for number in range(load64(work + Workspace.side_count)):
+        send_queued(load64(work + Workspace.sides) + number * Side.BYTES + Side.sender)
+
+
+@compiled
+def send_on(outbox: int, work: int, record: int, frame: int, size: int, is_long: int, now_us: int) -> None:
+    """Send a frame that has left a record to wherever it goes next. ``Out.seen`` describes a long one."""
+    side = hand_on(outbox, work, record, frame, size, is_long, now_us)
+    if side and is_long:
+        _send_whole(work, side, frame, size, outbox + Out.seen)
+    elif side:
+        queue_frame(side + Side.sender, frame, size)
+
+
+@compiled
+def pass_directly(
+    outbox: int, work: int, record: int, ring: int, number: int, size: int, packets: int, now_us: int
+) -> None:
+    """Send on a frame whose record has no NFs."""
+    frame, is_long = frame_at(ring, number), frame_size(ring, number) == 0
+    add64(record + RouteRecord.entered, packets)
+    if is_long:
+        frame = work + Workspace.long
+        memcpy(outbox + Out.seen, work + Workspace.long_seen, SEEN_BYTES)
+        if not read_long(ring, number, work + Workspace.head, size, frame):
+            add64(record + RouteRecord.lost, packets)
+            return
+    add64(record + RouteRecord.came_out, packets)
+    send_on(outbox, work, record, frame, size, 1 if is_long else 0, now_us)
+
+
+@compiled
+def forward_itself(work: int, flow: int, ring: int, number: int, size: int, seen: int) -> None:
+    """Send a frame of an offloaded flow, or hold it; see ``handover``."""
     record, after_id, is_long = load64(flow + Flow.route), must_wait_for(flow), frame_size(ring, number) == 0
     entry = room_for(record + RouteRecord.held, size) if after_id else 0
     frame, packets, ip_bytes, is_read = frame_at(ring, number), 1, load64(seen + IP_BYTES), 1
@@ -101,15 +137,15 @@ def forward_itself(work: int, flow: int, ring: int, number: int, size: int, seen
         store64(entry + Parked.segments, packets if is_long else 0)
         note_held(flow)
     elif is_long:
-        _send_whole(work, other, frame, size, seen)
+        _send_whole(work, load64(record + RouteRecord.side), frame, size, seen)
     else:
-        queue_frame(other + Side.sender, frame, size)
+        queue_frame(load64(record + RouteRecord.side) + Side.sender, frame, size)
 
 
 @compiled
-def send_held(outbox: int, work: int, record: int, side: int, packet_id: int) -> None:
+def send_held(outbox: int, work: int, record: int, packet_id: int) -> None:
     """Send the frames that were held until a packet with at most this id had left."""
-    entry = oldest(record + RouteRecord.held)
+    entry, side = oldest(record + RouteRecord.held), load64(record + RouteRecord.side)
     while entry and load64(entry + Parked.first_id) <= packet_id:
         frame, size = entry + Parked.frame, load64(entry + Parked.size)
         if not load64(entry + Parked.segments):
@@ -120,14 +156,51 @@ def send_held(outbox: int, work: int, record: int, side: int, packet_id: int) ->
         entry = oldest(record + RouteRecord.held)
 
 
+@inlined
+def _take_route(
+    outbox: int,
+    work: int,
+    record: int,
+    ring: int,
+    number: int,
+    size: int,
+    packets: int,
+    now_us: int,
+    at_ns: int,
+) -> None:
+    """Send a frame onto its route, or past it if its flow is offloaded."""
+    table, is_long = load64(work + Workspace.handover), frame_size(ring, number) == 0
+    frame = work + Workspace.head if is_long else frame_at(ring, number)
+    seen = work + Workspace.long_seen if is_long else outbox + Out.seen
+    flow = find_flow(table, record, frame, seen) if load64(table + Handover.flow_count) else 0
+    if flow and may_forward(flow, frame, seen, at_ns):
+        forward_itself(work, flow, ring, number, size, seen)
+        return
+    if not flow and load64(record + RouteRecord.busy_packets) and load64(record + RouteRecord.is_open):
+        note_flow(work, record, frame, seen, packets, now_us)
+    if load64(record + RouteRecord.is_direct):
+        pass_directly(outbox, work, record, ring, number, size, packets, now_us)
+    elif is_long:
+        launch_long(outbox, work, record, ring, number, size, now_us)
+    else:
+        add64(record + RouteRecord.entered, 1)
+        note_packet(record, frame, size)
+        send_packet(outbox, record, frame, size, 0, now_us)
+    if flow:
+        note_in_chain(flow, packets)
+
+
 @compiled
 def classify(
     outbox: int, work: int, ring: int, first: int, count: int, side: int, other: int, now_us: int
 ) -> int:
-    """Send frames onto their paths, or to the side ``other``; return the number of one for Python, or ``count``."""
+    """Send frames onto their paths, or to the side ``other``; return the number of one for Python, or ``count``.
+
+    After punting a frame, it returns the number of the next one.
+    """
     number, table = first, load64(work + Workspace.handover)
     at_ns, tracker = now_ns(table + Handover.clock), load64(work + Workspace.tracker)
-    while number < count:
+    while number < count and not load64(work + Workspace.punted_bytes):
         frame, size, seen, packets = frame_at(ring, number), frame_size(ring, number), outbox + Out.seen, 1
         is_long = size == 0
         if is_long:
@@ -138,7 +211,7 @@ def classify(
             packets = segments_of(frame, size - header_bytes(frame, seen))
         elif not read_plain(frame, size, seen):
             break
-        record = route_of(tracker, load64(side + Side.rules), frame, seen)
+        record = load64(side + Side.record) or route_of(tracker, load64(side + Side.rules), frame, seen)
         if not record and load64(side + Side.second_rules):
             record = route_of(tracker, load64(side + Side.second_rules), frame, seen)
         if not record:
@@ -149,27 +222,15 @@ def classify(
                 _send_whole(work, other, work + Workspace.long, size, seen)
             else:
                 add64(work + Workspace.failed, 1)
-        elif record == FOR_PYTHON or not load64(record + RouteRecord.is_open):
+        elif record == FOR_PYTHON or not load64(record + RouteRecord.is_open) | load64(side + Side.record):
             break
-        else:
-            flow = find_flow(table, record, frame, seen) if load64(table + Handover.flow_count) else 0
-            if flow and may_forward(flow, frame, seen, at_ns):
-                forward_itself(work, flow, ring, number, size, seen, other)
-                number += 1
-                continue
-            if not flow and load64(record + RouteRecord.busy_packets):
-                note_flow(work, record, frame, seen, packets, now_us)
-            if is_long:
-                launch_long(outbox, work, record, ring, number, size, now_us)
-            else:
-                add64(record + RouteRecord.entered, 1)
-                note_packet(record, frame, size)
-                send_packet(outbox, record, frame, size, 0, now_us)
-            if flow:
-                note_in_chain(flow, packets)
+        elif load64(record + RouteRecord.exit):
+            _take_route(outbox, work, record, ring, number, size, packets, now_us, at_ns)
+        elif is_long:  # from the stage of an epoch that is not active
+            read_long(ring, number, frame, size, work + Workspace.long)
         number += 1
     flush(outbox)
-    send_queued(other + Side.sender)
+    flush_sides(work)
     return number
 
 
@@ -183,7 +244,7 @@ def launch(outbox: int, record: int, frame: int, size: int, flags: int, now_us: 
 
 
 @inlined
-def _come_out(outbox: int, work: int, record: int, shim: int, size: int, side: int, now_us: int) -> None:
+def _come_out(outbox: int, work: int, record: int, shim: int, size: int, now_us: int) -> None:
     """Send on one packet that came out of its path."""
     entry, flags = parked_for(record, id_of(shim)), load8(shim + FLAGS_AT)
     if flags & (REJECT | REPLY) and not (entry and load64(entry + Parked.flow)):  # a probe has no sender
@@ -193,8 +254,8 @@ def _come_out(outbox: int, work: int, record: int, shim: int, size: int, side: i
         frame, size = entry + Parked.frame, load64(entry + Parked.size)
         if goes_on == SOME_SEGMENTS:
             punt_partly(outbox, work, record, entry)
-        elif goes_on and not hand_on(outbox, work, record, frame, size, 1, now_us):
-            _send_whole(work, side, frame, size, outbox + Out.seen)
+        elif goes_on:
+            send_on(outbox, work, record, frame, size, 1, now_us)
     elif flags & NIL:
         count_dropped(record, load8(shim + HEADER_BYTES), 1)
     elif flags & STAND_IN:  # sent before the classifier restarted
@@ -202,14 +263,8 @@ def _come_out(outbox: int, work: int, record: int, shim: int, size: int, side: i
     else:
         add64(record + RouteRecord.came_out, 1)
         frame, size = shim + HEADER_BYTES, size - HEADER_BYTES
-        goes_on = has_next_hop(record, id_of(shim), frame, size)
-        if goes_on and not hand_on(outbox, work, record, frame, size, 0, now_us):
-            queue_frame(side + Side.sender, frame, size)
-
-
-@inlined
-def _side_behind(record: int, sides: int) -> int:
-    return sides if load64(record + RouteRecord.is_return) else sides + Side.BYTES
+        if has_next_hop(record, id_of(shim), frame, size):
+            send_on(outbox, work, record, frame, size, 0, now_us)
 
 
 @inlined
@@ -220,10 +275,10 @@ def _is_emitted(record: int, shim: int) -> bool:
 
 @compiled
 def send_emitted(
-    outbox: int, work: int, record: int, frame: int, size: int, is_long: int, sides: int, now_us: int
+    outbox: int, work: int, record: int, frame: int, size: int, is_long: int, now_us: int
 ) -> int:
     """Send on a frame that came out of an appliance; return 0 if it is not plain, and so left to Python."""
-    seen, side = outbox + Out.seen, _side_behind(record, sides)
+    seen = outbox + Out.seen
     if not load64(record + RouteRecord.exit):  # the appliance of an epoch that is not active
         return 1
     if not read_plain(frame, size, seen):
@@ -231,26 +286,21 @@ def send_emitted(
     add64(
         record + RouteRecord.came_out, segments_of(frame, size - header_bytes(frame, seen)) if is_long else 1
     )
-    if hand_on(outbox, work, record, frame, size, is_long, now_us):
-        return 1
-    if is_long:
-        _send_whole(work, side, frame, size, seen)
-    else:
-        queue_frame(side + Side.sender, frame, size)
+    send_on(outbox, work, record, frame, size, is_long, now_us)
     return 1
 
 
 @compiled
-def send_joined(outbox: int, work: int, sides: int, now_us: int) -> None:
+def send_joined(outbox: int, work: int, now_us: int) -> None:
     """Send on the pieces from an appliance that have gathered."""
     joined = work + Workspace.joined
     record, size = load64(joined + Joined.owner), finish_joined(joined)
-    send_emitted(outbox, work, record, joined + Joined.frame, abs(size), 1 if size > 0 else 0, sides, now_us)
-    send_queued(_side_behind(record, sides) + Side.sender)  # the next piece overwrites the frame
+    send_emitted(outbox, work, record, joined + Joined.frame, abs(size), 1 if size > 0 else 0, now_us)
+    flush_sides(work)  # the next piece overwrites the frame
 
 
 @compiled
-def release(outbox: int, work: int, ring: int, first: int, count: int, sides: int, now_us: int) -> int:
+def release(outbox: int, work: int, ring: int, first: int, count: int, now_us: int) -> int:
     """Send on what came out of its path; return the number of a frame that belongs to none, or ``count``.
 
     After punting a frame, it returns the number of the next one.
@@ -266,11 +316,11 @@ def release(outbox: int, work: int, ring: int, first: int, count: int, sides: in
             number += 1
             continue
         if load64(joined + Joined.size):
-            send_joined(outbox, work, sides, now_us)
+            send_joined(outbox, work, now_us)
             continue
         if _is_emitted(record, shim):
             if not flags & PIECE and not send_emitted(
-                outbox, work, record, frame, size - HEADER_BYTES, 0, sides, now_us
+                outbox, work, record, frame, size - HEADER_BYTES, 0, now_us
             ):
                 break
             number += 1
@@ -280,17 +330,15 @@ def release(outbox: int, work: int, ring: int, first: int, count: int, sides: in
         number += 1
         if record == NOT_MINE or not came_back(outbox, record, shim, now_us):
             continue
-        side = _side_behind(record, sides)
         if oldest(record + RouteRecord.held):  # in case what they waited for was lost
-            send_held(outbox, work, record, side, load64(record + RouteRecord.last_id) - 1)
-        _come_out(outbox, work, record, shim, size, side, now_us)
+            send_held(outbox, work, record, load64(record + RouteRecord.last_id) - 1)
+        _come_out(outbox, work, record, shim, size, now_us)
         if oldest(record + RouteRecord.held) and not load64(work + Workspace.punted_bytes):
-            send_held(outbox, work, record, side, load64(record + RouteRecord.last_id))
+            send_held(outbox, work, record, load64(record + RouteRecord.last_id))
     if load64(joined + Joined.size):
-        send_joined(outbox, work, sides, now_us)
+        send_joined(outbox, work, now_us)
     flush(outbox)
-    send_queued(sides + Side.BYTES + Side.sender)
-    send_queued(sides + Side.sender)
+    flush_sides(work)
     return number
 
 
@@ -302,21 +350,23 @@ def _note_handled(table: int, side: int, until_ns: int) -> None:
 
 
 @compiled
-def carry(waiter: int, outbox: int, work: int, sides: int) -> None:
+def carry(waiter: int, outbox: int, work: int) -> None:
     """Carry packets in all directions until the time is over, or Python has something to do."""
     ready, table = wait(waiter), load64(work + Workspace.handover)
+    sides = load64(work + Workspace.sides)
+    last = sides + (load64(work + Workspace.side_count) - 1) * Side.BYTES
     while ready:
         for number in range(ready):
             side = sides
             while load64(side + Side.socket) != ready_at(waiter, number):
-                if side == sides + FABRIC_AT:
+                if side == last:
                     return
                 side += Side.BYTES
             ring = load64(side + Side.ring)
             first, count = load64(ring + DONE), receive(ring)
             now_us, until_ns = time_us(waiter), 0
             if side == sides + FABRIC_AT:
-                done = release(outbox, work, ring, first, count, sides, now_us)
+                done = release(outbox, work, ring, first, count, now_us)
             else:
                 other = sides + Side.BYTES if side == sides else sides
                 until_ns = complete_until(table, ring)

@@ -13,11 +13,11 @@ from apps.chains.agent.classifier.fast.routes import (
     route_of,
     send_packet,
 )
-from apps.chains.agent.classifier.fast.stand_ins import Workspace, launch_long, piece_for
+from apps.chains.agent.classifier.fast.stand_ins import Workspace, launch_long, piece_for, segments_of
 from apps.chains.agent.classifier.fast.tracking import note_request
 from apps.chains.agent.fast.exits import Out
 from nfvportal.datapath.plane.headers import BACK, SEEN_BYTES, header_bytes, read_plain, tcp_flags
-from nfvportal.datapath.plane.jit.kernels import compiled
+from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.long_frames import HEADERS_MAX, OFFLOAD_BYTES, cut_long, mss_of, write_checksum
 from nfvportal.datapath.plane.memory import add64, load64, store64
 from nfvportal.datapath.plane.shared_memory import SharedMemory
@@ -26,28 +26,36 @@ from nfvportal.datapath.plane.system_calls import memcpy
 _IS_LONG, _HAS_DROPS = 2, 8
 
 
-@compiled
-def hand_on(outbox: int, work: int, record: int, frame: int, size: int, is_long: int, now_us: int) -> int:
-    """Send a frame that left ``record`` onto its next segment or second path, or punt it; return 0 for neither.
-
-    The outbox's ``seen`` has the layout of a long frame, and still has it if the result is 0.
-    """
-    seen, second = work + Workspace.long_seen, load64(record + RouteRecord.next_segment)
+@inlined
+def _next_record(work: int, record: int, frame: int, size: int) -> int:
+    """Return the record that takes a frame behind another; 0 for none, or ``FOR_PYTHON``."""
+    seen, rules = work + Workspace.long_seen, load64(record + RouteRecord.next_rules)
     tracker, path = load64(work + Workspace.tracker), load64(record + RouteRecord.tracked_path)
     if path and read_plain(frame, size, seen):
         side = load64(record + RouteRecord.is_return)
         note_request(tracker, seen + side * BACK, tcp_flags(frame, seen), side, path)
-    if not second and not load64(record + RouteRecord.next_rules):
-        return 0
+    if not rules:  # a segment is always open: an epoch must be able to empty
+        return load64(record + RouteRecord.next_segment)
+    second = route_of(tracker, rules, frame, seen) if read_plain(frame, size, seen) else FOR_PYTHON
+    return FOR_PYTHON if second > 0 and not load64(second + RouteRecord.is_open) else second
+
+
+@compiled
+def hand_on(outbox: int, work: int, record: int, frame: int, size: int, is_long: int, now_us: int) -> int:
+    """Send a frame that left ``record`` onto its next segment or second path, or punt it; else return its side.
+
+    The outbox's ``seen`` has the layout of a long frame, and still has it if the result is a side.
+    """
+    second = _next_record(work, record, frame, size)
+    while second > 0 and load64(second + RouteRecord.is_direct):
+        packets = segments_of(frame, size - header_bytes(frame, outbox + Out.seen)) if is_long else 1
+        add64(second + RouteRecord.entered, packets)
+        add64(second + RouteRecord.came_out, packets)
+        record, second = second, _next_record(work, second, frame, size)
+    if not second:
+        return load64(record + RouteRecord.side)
     if is_long:
-        memcpy(seen, outbox + Out.seen, SEEN_BYTES)
-    if not second:  # a segment is always open: an epoch must be able to empty
-        rules = load64(record + RouteRecord.next_rules)
-        second = route_of(tracker, rules, frame, seen) if read_plain(frame, size, seen) else FOR_PYTHON
-        if not second:
-            return 0
-        if second != FOR_PYTHON and not load64(second + RouteRecord.is_open):
-            second = FOR_PYTHON
+        memcpy(work + Workspace.long_seen, outbox + Out.seen, SEEN_BYTES)
     if second == FOR_PYTHON:
         memcpy(work + Workspace.long - OFFLOAD_BYTES, frame - OFFLOAD_BYTES, OFFLOAD_BYTES + size)
         store64(work + Workspace.punted_bytes, size)
@@ -67,7 +75,7 @@ def hand_on(outbox: int, work: int, record: int, frame: int, size: int, is_long:
         add64(second + RouteRecord.entered, 1)
         note_packet(second, piece, size)
         send_packet(outbox, second, piece, size, 0, now_us)
-    return 1
+    return 0
 
 
 @compiled

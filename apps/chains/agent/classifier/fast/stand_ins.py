@@ -83,6 +83,8 @@ class Workspace(Record):
     segment_max = word()  # the longest segment that a path takes
     candidates = word()  # a mailbox
     handover = word()
+    sides = word()  # the first ``Side``
+    side_count = word()
     pieces_used = word()
     punted_bytes = word()  # see ``stacking``
     punted_flags = word()

@@ -5,7 +5,6 @@ the longer each waits. An NF's table forgets the flow that it saw least recently
 other flows pass, and they may fill only a part of that table.
 """
 
-import errno
 import heapq
 import time
 from collections import Counter, deque
@@ -24,6 +23,8 @@ from apps.chains.agent.classifier.offload.leftovers import remove_leftovers
 from apps.chains.agent.classifier.offload.segmenter import ring_takes_offloaded_udp
 from apps.chains.engine.plane.return_path import direction_of, return_number
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.bpf import refusal_of
+from nfvportal.datapath.linux.offloads import udp_segmentation_off
 from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 PERIOD_MIN_S, PROBES_PER_S = 0.5, 5000
@@ -33,10 +34,8 @@ RETRY_S: Final = 0.004
 PROBES_PER_TICK, PROBES_MAX = 256, 2048
 # The share of the smallest NF table that a chain's offloaded flows may fill.
 TABLE_SHARE: Final = 0.77
-_REASONS: Final[Mapping[int | None, str]] = {
-    errno.EPERM: "the agent lacks CAP_BPF or CAP_NET_ADMIN; run it as root, outside a user namespace",
-    errno.ENOSYS: "the kernel has no BPF support",
-}
+# Short and slow flows are offloaded only while there are fewer flows, and fewer new ones in a second, than this.
+EAGER_FLOWS_MAX, EAGER_PER_S = 10_000, 1000
 
 
 class _Flow(NamedTuple):
@@ -93,6 +92,8 @@ class FlowOffload:
         self._ticked_s = 0.0
         self._is_segmenting = not ring_takes_offloaded_udp()
         self._has_attached = False
+        self._ports: Mapping[int, PacketSocket] = {}
+        self._adopted, self._adopted_since_s = 0, 0.0
 
     def is_due_within(self, duration_s: float) -> bool:
         """Whether ``tick`` must be called sooner than that."""
@@ -104,7 +105,7 @@ class FlowOffload:
         """Return how many flows of each path skip the chain."""
         counts: Counter[int] = Counter()
         for group in self._groups.values():
-            counts[group.route.run.spec.path] += len(group.decided)
+            counts[group.route.run.spec.path] += len(group.decided) * group.route.counts_offload
         return counts
 
     def attach(self, sides: Sequence[PacketSocket], *, is_wanted: bool) -> None:
@@ -114,6 +115,16 @@ class FlowOffload:
             remove_leftovers()
         self._load(sides if is_wanted or self._is_segmenting else [])
         self._plane.is_offloading = is_wanted and self._kernel is not None
+        if self._kernel is not None:
+            self._kernel.use_ports(self._ports)
+
+    def use_ports(self, sockets: Mapping[int, PacketSocket]) -> None:
+        """Also offload from and to these ports of stages. Call ``revoke`` first."""
+        self._ports = dict(sockets)
+        for port in sockets.values() if self._is_segmenting else ():
+            udp_segmentation_off(port.interface)  # the ring behind the stage would drop such frames
+        if self._kernel is not None:
+            self._kernel.use_ports(self._ports)
 
     def _load(self, sides: Sequence[PacketSocket]) -> None:
         if self._kernel is not None:
@@ -126,7 +137,7 @@ class FlowOffload:
         try:
             self._kernel = KernelFlows(sides, is_segmenting=self._is_segmenting) if sides else None
         except OSError as error:
-            self.error = _REASONS.get(error.errno, error.strerror or str(error))
+            self.error = refusal_of(error)
         except InvalidInputError as error:
             self.error = error.limit
         self._plane.handover.use_clocks(self._kernel.clocks if self._kernel else 0)
@@ -158,6 +169,15 @@ class FlowOffload:
         added = [flow for route, headers in self._plane.candidates() if (flow := self._add(route, headers))]
         for flow in self._probe(added, CHECK):
             heapq.heappush(self._retries, (time.monotonic() + RETRY_S, RETRY_S, flow))
+        if added or not self._plane.is_eager:
+            self._limit_eagerness(len(added))
+
+    def _limit_eagerness(self, added: int) -> None:
+        now_s = time.monotonic()
+        if now_s - self._adopted_since_s >= 1:
+            self._adopted, self._adopted_since_s = 0, now_s
+        self._adopted += added
+        self._plane.set_eager(self._adopted < EAGER_PER_S and len(self._flows) < EAGER_FLOWS_MAX)
 
     def tick(self) -> None:
         """Adopt busy flows, probe those that are due, and remove those that have ended."""
@@ -193,7 +213,7 @@ class FlowOffload:
         """Return how many of a route's flows to probe now."""
         count, before, group.flows_seen = len(group.decided), group.flows_seen, self._flows_seen(group.chain)
         # Each flow has its turn before other flows have replaced half of the rest of a table.
-        spare = max(1, group.route.run.spec.table_flows - self._counts[group.chain])
+        spare = max(1, group.route.table_flows - self._counts[group.chain])
         share = max(elapsed_s / period_s, 2 * (group.flows_seen - before) / spare)
         group.owed = min(count, group.owed + max(count * share, elapsed_s / PERIOD_MIN_S))
         limit = PROBES_MAX if share > elapsed_s / period_s else PROBES_PER_TICK
@@ -207,18 +227,18 @@ class FlowOffload:
         return sum(path.counters["flows_seen"] for path in paths if path)
 
     def _has_room(self, group: _Group) -> bool:
-        limit = TABLE_SHARE * group.route.run.spec.table_flows
+        limit = TABLE_SHARE * group.route.table_flows
         return len(self._flows) < FLOWS_MAX and self._counts[group.chain] < limit
 
     def _add(self, route: Route, headers: bytes) -> _Flow | None:
-        key, kernel = key_of(route.flow.side, headers), self._kernel
+        key, kernel = key_of(route.source, headers), self._kernel
         if kernel is None or key is None or key in self._flows:
             return None
         if route.address not in self._groups:
             flows_seen = self._flows_seen(direction_of(route.run.spec.path)[0])
             self._groups[route.address] = _Group(route, FIRST_LEASE + len(self._groups), flows_seen)
         group = self._groups[route.address]
-        if not self._has_room(group) or not (entry := kernel.add(key, group.lease)):
+        if not self._has_room(group) or not (entry := kernel.add(key, group.lease, route.target)):
             return None
         places = (
             route.address,

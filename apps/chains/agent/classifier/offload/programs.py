@@ -10,6 +10,7 @@ import struct
 from typing import Final, NamedTuple
 
 from apps.chains.agent.classifier.fast.kernel_entries import KernelEntry
+from apps.chains.agent.classifier.matching import FIRST_PORT
 from apps.chains.agent.classifier.offload.segmenter import Segmenter
 from apps.chains.engine.packets.protocols import TCP, UDP
 from nfvportal.datapath.linux import bpf_code as op
@@ -76,14 +77,16 @@ def lookup_program(maps: Maps, side: int, segmenter: Segmenter | None) -> list[I
     return code.instructions()
 
 
-def forward_program(maps: Maps, side: int, target: int, segmenter: Segmenter | None) -> list[Instruction]:
-    """Return the tc program; ``target`` is the index of the other side's interface."""
+def forward_program(maps: Maps, side: int, segmenter: Segmenter | None) -> list[Instruction]:
+    """Return the tc program. Nothing from the port of a stage reaches the machine's own stack."""
     code = Code()
     _find_choice(code, maps, side)
     code.do(op.LOAD_32, 1, 0)
     code.jump_if(op.IF_EQUAL, 1, "miss", value=0)
     code.do(op.PUT_32, 0, value=0)
     _find_entry(code, maps)
+    code.do(op.LOAD_32, 1, _ENTRY, KernelEntry.sum_at)
+    code.jump_if(op.IF_EQUAL, 1, "rewritten", value=0)
     _store(code, 0, KernelEntry.new_mac, 6)
     code.do(op.LOAD_32, 1, _SKB, _PROTOCOL)
     code.jump_if(op.IF_EQUAL, 1, "ipv6", value=_IPV6)
@@ -102,10 +105,11 @@ def forward_program(maps: Maps, side: int, target: int, segmenter: Segmenter | N
         code.do(op.LOAD_32, 5, _ENTRY, KernelEntry.sum_flags)
         code.do(op.ADD, 5, value=flags)
         _add_to_checksum(code, _L4_SUM, change)
+    code.place("rewritten")
     # An open bypass drops unmarked frames from the forwarder, and never sees the original of this one.
     code.do(op.SET, 1, value=ATTACHMENT_MARK)
     code.do(op.STORE_32, _SKB, 1, _MARK)
-    code.do(op.SET, 1, value=target)
+    code.do(op.LOAD_64, 1, _ENTRY, KernelEntry.target)
     code.do(op.SET, 2, value=0)
     code.call(_REDIRECT)
     code.leave(None)
@@ -114,7 +118,7 @@ def forward_program(maps: Maps, side: int, target: int, segmenter: Segmenter | N
     code.place("miss")
     if segmenter is not None:
         segmenter.add_to_tc_program(code, side)
-    code.leave(_NEXT_PROGRAM)
+    code.leave(_DROP if side >= FIRST_PORT else _NEXT_PROGRAM)
     return code.instructions()
 
 

@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from typing import Final
 from weakref import WeakValueDictionary
 
-from apps.chains.agent.shared.interfaces import unfitness
+from apps.chains.agent.shared.interfaces import keep_stack_off, unfitness
 from apps.chains.formats.device_spec import ApplianceSpec
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.netlink import Link, Netlink
-from nfvportal.datapath.linux.syscalls import set_interface_up, write_sysctls
+from nfvportal.datapath.linux.syscalls import set_interface_up
 
 # Probes in a row after which an instance has failed, and after which it has recovered.
 MISSES_MAX, PASSES_MIN = 5, 4
@@ -84,7 +84,7 @@ class ApplianceHealth:
         """Replace the active instance if it has failed. Until the first probes are back, that is the first one."""
         if self.active is None or self.active.problem:
             left = [one for one in self.instances if not one.problem]
-            self.active = next((one for one in left if one.has_passed), left[0] if left else None)
+            self.active = min(left, key=lambda one: (not one.has_passed, one.spec.is_draining), default=None)
 
 
 _known: "WeakValueDictionary[tuple[ApplianceSpec, ...], ApplianceHealth]" = WeakValueDictionary()
@@ -100,12 +100,7 @@ def _claim(name: str, link: Link | None, fabric: str) -> str:
     try:
         if problem := unfitness(name, link) or _own_use(name, fabric):
             return problem
-        quiet = {
-            "ipv6/conf/{}/disable_ipv6": "1",
-            "ipv4/conf/{}/arp_ignore": "8",
-            "ipv4/conf/{}/forwarding": "0",
-        }
-        write_sysctls({f"net/{key.format(name)}": value for key, value in quiet.items()})
+        keep_stack_off(name)
         set_interface_up(name, is_up=True)
     except OSError as error:
         return f"{name} cannot be used: {error}"

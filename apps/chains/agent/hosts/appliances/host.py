@@ -1,4 +1,7 @@
-"""The process between a chain and an appliance. It is replaced whenever another instance takes over."""
+"""The process between a chain and an appliance. It is replaced whenever another instance takes over.
+
+An appliance that is in a stage, or that has several active instances, is reached through a ``Switch``.
+"""
 
 import contextlib
 import json
@@ -17,15 +20,22 @@ from apps.chains.agent.hosts.confinement import APPLIANCE
 from apps.chains.agent.hosts.confining import confine
 from apps.chains.agent.hosts.programs.ports import Ports
 from apps.chains.agent.hosts.programs.proxy import Announcements, Proxy
-from apps.chains.engine.appliances import TAP
+from apps.chains.agent.hosts.stages.switch import Switch, switch_for
+from apps.chains.agent.shared.stage_ports import name_for
+from apps.chains.engine.appliances import SPREADS, TAP
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.formats.device_spec import ApplianceSpec, NfSpec
+from nfvportal.datapath.linux.bpf import refusal_of
 from nfvportal.datapath.linux.syscalls import offloads_off
 from nfvportal.datapath.plane.frame_ring import RingSocket
 
 
 class ApplianceHost(Host):
-    """Serves both directions, except for a bridge with a declared profile: see ``kinds.by_direction``."""
+    """Serves both directions, except for a bridge with a declared profile: see ``kinds.by_direction``.
+
+    Attributes:
+        switch_error: why it has no ``switch`` although it needs one.
+    """
 
     def __init__(self, name: str, context: HostContext, spec: NfSpec) -> None:
         super().__init__(name, context)
@@ -33,12 +43,47 @@ class ApplianceHost(Host):
         self._is_return = direction_of(spec.path)[1]
         self._is_bypassed = spec.type == TAP or spec.params.get("on_failure") == "bypass"
         self._opened: object = None
+        self.switch: Switch | None = None
+        self.switch_error, self._refused_name = "", ""
+        self._follow_switch()  # before the host of an earlier plan closes, with its connections
+
+    @property
+    def _switch_name(self) -> str:
+        """That of a stage if the classifier reads its ports; empty if it needs no switch."""
+        spec, path = self._spec, direction_of(self._spec.path)[0]
+        if spec.is_steered and spec.port:
+            return name_for(path, spec.port)
+        is_needed = spec.is_steered or spec.params.get(SPREADS)
+        return (
+            name_for(path, spec.instance, spec.appliances, sorted(spec.params.items())) if is_needed else ""
+        )
+
+    def _follow_switch(self) -> None:
+        name, before = self._switch_name, self.switch
+        if before and not before.is_intact:
+            before.close()
+        elif name == (before.name if before else self._refused_name):
+            return
+        self.switch, self.switch_error, self._refused_name = None, "", ""
+        try:
+            self.switch = switch_for(name, self._spec, self._health) if name else None
+        except OSError as error:
+            self.switch_error, self._refused_name = refusal_of(error), name
+        if before:
+            before.release()
+
+    def _check_instances(self, now_s: float) -> None:
+        self._health.check(self._relay.fabric.interface, now_s)
+        self._follow_switch()
+        if self.switch:
+            self.switch.follow()
 
     @property
     def _wanted(self) -> object:
         """What the process has opened when it is current."""
         return (
             self._health.active,
+            self.switch,
             self._relay.fabric.ifindex,
             [one.indexes for one in self._health.instances],
         )
@@ -49,9 +94,9 @@ class ApplianceHost(Host):
 
     def hold(self, instances: Sequence[Instance], lanes: Sequence[Lane]) -> None:
         """Also prepare the interfaces."""
-        self.instances, self.lanes = instances, lanes
+        self.instances, self.lanes, self._spec = instances, lanes, instances[0].spec
         self._relay.follow()
-        self._health.check(self._relay.fabric.interface, time.monotonic())
+        self._check_instances(time.monotonic())
         super().hold(instances, lanes)
 
     def open(self) -> None:
@@ -62,10 +107,17 @@ class ApplianceHost(Host):
     def check(self, now_s: float) -> None:
         """Also follow the interfaces and the choice of instance."""
         super().check(now_s)
-        self._health.check(self._relay.fabric.interface, now_s)
+        self._check_instances(now_s)
         if self.pid and self._opened != self._wanted:
             self.reap()
             self.open()
+
+    def close(self) -> None:
+        """Also give up the switch."""
+        super().close()
+        if self.switch:
+            self.switch.release()
+        self.switch = None
 
     def _hear(self, kind: bytes, told: bytes, address: int) -> None:
         """Also take H, the results of a round of probes."""
@@ -80,13 +132,17 @@ class ApplianceHost(Host):
         """Return whether a probe has passed, and the state of each instance."""
         instances, active = self._health.instances, self._health.active
         failures = "; ".join(f"{one.spec.name}: {one.problem}" for one in instances if one.problem)
+        in_use = self.switch.in_use if self.switch else [active] if active else []
+        is_unspread = self.switch_error and self._spec.params.get(SPREADS)
         return {
             **self._relay.counters(),
+            **(self.switch.counters() if self.switch else {}),
             "is_started": any(one.has_passed for one in instances),
             "start_error": failures if all(one.unfit for one in instances) else "",
-            "program_error": failures,
+            "program_error": failures or (f"uses one instance: {self.switch_error}" if is_unspread else ""),
             "appliance": {
                 "active": active.spec.name if active else "",
+                "in_use": [one.spec.name for one in in_use],
                 "is_bypassed": active is None and self._is_bypassed,
                 "instances": {
                     one.spec.name: one.problem or ("" if one.has_passed else None) for one in instances
@@ -126,14 +182,16 @@ class ApplianceHost(Host):
         return probers
 
     def _rings(self, instance: ApplianceSpec) -> list[RingSocket]:
-        rings = [RingSocket(name, is_promiscuous=True) for name in instance.interfaces]
+        names = self.switch.wire.outer if self.switch else instance.interfaces
+        rings = [RingSocket(name, is_promiscuous=True) for name in names]
+        is_read = self._spec.port and not (self.switch and self._spec.is_steered)
         for ring in rings:
-            ring.set_classic_filter(FOR_CHAIN if self._spec.port else NOTHING)
+            ring.set_classic_filter(FOR_CHAIN if is_read else NOTHING)
         return rings
 
     def _ports(self, instance: ApplianceSpec) -> Ports:
-        entry, exit = instance.interfaces[:: -1 if self._is_return else 1]
-        offloads_off(exit, ("gro",))  # each packet must come out as it went in
-        ports = Ports(entry, exit)
+        step = -1 if self._is_return else 1
+        offloads_off(instance.interfaces[::step][1], ("gro",))  # each packet must come out as it went in
+        ports = Ports(*(self.switch.wire.outer if self.switch else instance.interfaces)[::step])
         ports.exit.set_classic_filter(FOR_CHAIN)
         return ports

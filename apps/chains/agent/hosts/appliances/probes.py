@@ -22,8 +22,8 @@ from nfvportal.datapath.plane.packet_filter import Op, Step, assembled
 from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 EVERY_S: Final = 0.25
-_PREFIX: Final = bytes.fromhex("026e6670")
-_LAN_MAC, _WAN_MAC = _PREFIX + b"\0\1", _PREFIX + b"\0\2"
+PROBE_PREFIX: Final = bytes.fromhex("026e6670")
+_LAN_MAC, _WAN_MAC = PROBE_PREFIX + b"\0\1", PROBE_PREFIX + b"\0\2"
 # IEEE 802's local experimental EtherType 1.
 _FRAME: Final = (_WAN_MAC + _LAN_MAC + b"\x88\xb5nfvportal health probe").ljust(60, b"\0")
 _PROTOCOLS: Final = {"ping": ICMP, "udp": UDP, "tcp": TCP}
@@ -32,7 +32,7 @@ _SOURCE_PORT, _SYN, _WHOLE = 40_000, 0x02, 1 << 18
 
 def _filter(probes: int, arp: int, others: int) -> bytes:
     """Return a socket filter that takes so many bytes of each kind of frame."""
-    prefix = int.from_bytes(_PREFIX)
+    prefix = int.from_bytes(PROBE_PREFIX)
     return assembled(
         [
             Step(Op.LOAD, 0),

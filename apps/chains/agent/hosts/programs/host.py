@@ -52,9 +52,9 @@ class ProgramHost(Host):
         self._spec = spec
         manifest = manifest_named(spec.type, spec.code)
         self._workspace = Workspace(manifest, spec) if manifest else None
-        self._is_inline = manifest is not None and manifest.is_inline
+        self.is_inline = manifest is not None and manifest.is_inline
         self.normalises = manifest is not None and manifest.normalises
-        self._is_passive = manifest is not None and not manifest.is_inline
+        self.is_passive = manifest is not None and not manifest.is_inline
         self._has_started = False
         self._done_at_failure: int | None = None
         self._first_packets = manifest.release_after_packets if manifest else 0
@@ -113,7 +113,7 @@ class ProgramHost(Host):
         self.reap()
         if error and self.exit_reason == OUT_OF_MEMORY:
             error = f"the program {OUT_OF_MEMORY}"
-        if self._is_inline and self._done_at_failure == self.memory.get(Queue.done):
+        if self.is_inline and self._done_at_failure == self.memory.get(Queue.done):
             self._drop_oldest()
         self._done_at_failure = self.memory.get(Queue.done)
         super().died(str(error or reason))
@@ -124,7 +124,7 @@ class ProgramHost(Host):
     def _report_failure(self, cause: str) -> None:
         fault, what = ("crash", "failed") if self._has_started else ("start", "did not start")
         if self._is_due(fault):
-            effect = "pass uninspected" if self._is_passive else "wait or are dropped"
+            effect = "pass uninspected" if self.is_passive else "wait or are dropped"
             reason = f"{what}: {cause.rstrip('.')}. Packets {effect} until it runs."
             self._emit_about("nf_failed", {"fault": fault, "reason": reason})
 
@@ -165,7 +165,7 @@ class ProgramHost(Host):
             self._start_supervised(end, two_sided, self._workspace, relay)
             self._relay.serve(HAND_OVER, two_sided.rings)
             return
-        space = Space(is_inline=self._is_inline, cpu_number=position)
+        space = Space(is_inline=self.is_inline, cpu_number=position)
         if self._workspace:
             self._start_supervised(end, space, self._workspace, relay)
         else:
@@ -216,7 +216,7 @@ class ProgramHost(Host):
     ) -> None:
         os.setpgid(0, 0)
         signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # the new group may still log to a terminal
-        if isinstance(space, Space) and not self._is_inline:
+        if isinstance(space, Space) and not self.is_inline:
             space.markers_probe()
         if relay:
             relay.listen()
@@ -232,7 +232,7 @@ class ProgramHost(Host):
         )
         supervisor.start()
         # Traffic does not wait for a passive program to restart.
-        if self._is_inline or self._done_at_failure is None:
+        if self.is_inline or self._done_at_failure is None:
             supervisor.ready.wait()
 
 

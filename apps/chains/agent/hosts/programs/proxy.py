@@ -187,8 +187,9 @@ class Proxy:
         if now_s < self._tell_at_s:
             return
         self._tell_at_s = now_s + TELL_EVERY_S
-        if self._ports.is_inline and self.inside.depth:
-            self._ports.put_marker(self.inside.word(NEXT))  # in case the program lost the last one
+        if self._ports.is_inline:
+            # In case the program lost the last one. It also shows a row that the program is alive.
+            self._ports.put_marker(self.inside.word(NEXT))
         now = Counter(self.inside.counters())
         now.update(refused=self._ports.refused, crossing=self._ports.lost_count())
         now["released_flows"] = self._releases.count if self._releases else 0

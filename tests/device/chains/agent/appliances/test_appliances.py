@@ -1,7 +1,11 @@
 """Unmodified bridges, routers, taps and proxies in a chain, with a real agent and real clients."""
 
+import itertools
+import os
+import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
@@ -66,7 +70,7 @@ def outcome(box, requests):
 
 
 def counts(box, column):
-    return box.samples().get(column, [0, 0])
+    return box.column(column) or [0, 0]
 
 
 def arp_copies(box):
@@ -82,9 +86,36 @@ def arp_copies(box):
     return arrived.count(frame)
 
 
+def check_kernel_path(box, machine):
+    """An offloaded flow still passes the appliance, and what that rewrites meets the NFs behind it."""
+    with _socket(box.client, SERVER) as sender, _socket(box.server, SERVER) as receiver:
+        receiver.bind(("", 4001))
+        numbers = itertools.count()
+
+        def exchange():
+            sent = [next(numbers).to_bytes(4) for _ in range(20)]
+            for payload in sent:
+                sender.sendto(payload, (SERVER, 4001))
+            assert [receiver.recv(9) for _ in sent] == sent
+
+        before = counts(box, "offloaded")[0]
+        wait_until(lambda: exchange() or counts(box, "offloaded")[0] > before + 500, "it is offloaded")
+        assert counts(box, "kernel_stages") == [1, 1]
+        os.kill(box.forwarder_pid(), signal.SIGSTOP)
+        try:
+            exchange()
+            machine.load("insert rule inet wall forward udp dport 4001 drop")
+            sender.sendto(b"dropped", (SERVER, 4001))
+            assert not readable([receiver], 0.1)
+        finally:
+            os.kill(box.forwarder_pid(), signal.SIGCONT)
+
+
+@pytest.mark.parametrize("is_steered", [True, False])
 @with_tool("nft")
-def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path):
+def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path, is_steered):
     with running_box(tmp_path, is_router=False) as box:
+        box.deploy = partial(box.deploy, offloads_flows=is_steered)
         requests, machine = serve(box.server, 80, 81, DENIED_PORT), Machine("one")
         serve(box.client, 80)
         with machine.cabled_directly():
@@ -102,7 +133,11 @@ def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path):
             sender.sendto(FILE[:2000], (SERVER, 4000))
             assert [receiver.recv(9000) for _ in range(3)] == [FILE[:5000], FILE[:1000], FILE[1000:2000]]
         wait_until(lambda: min(counts(box, "out")) > 2000, "both directions are counted")
-        assert counts(box, "dropped") == counts(box, "timed_out") == counts(box, "offloaded") == [0, 0]
+        assert counts(box, "dropped") == counts(box, "timed_out") == [0, 0]
+        if is_steered and os.geteuid() == 0:
+            check_kernel_path(box, machine)
+        else:
+            assert counts(box, "offloaded") == counts(box, "kernel_stages") == [0, 0]
 
         rejecting = "last", "firewall", {"default": "allow", "rules": [{"action": "reject", "dst_port": 81}]}
         with ThreadPoolExecutor() as pool:
@@ -238,8 +273,14 @@ def test_a_declared_bridge_runs_beside_a_tap_and_its_undeclared_writes_are_detec
         assert not box.events("chains.undeclared_write")
         skip_without_rewriting()
         machine.load(f"insert rule inet wall forward udp dport {OPEN_PORT} ip dscp set 10")
-        assert not box.arrivals(SERVER)
-        (write,) = wait_until(lambda: box.events("chains.undeclared_write"), "the write is reported")
+        if os.geteuid() == 0:
+            assert counts(box, "kernel_stages") == [1, 1]
+
+        def reported():
+            assert not box.arrivals(SERVER)
+            return box.events("chains.undeclared_write")
+
+        (write,) = wait_until(reported, "the write is reported")
         assert (write["nf"], write["field"]) == ("tested/box", "ip_tos")
 
 

@@ -201,6 +201,11 @@ class Box:
         ]
         return lines[-1]["samples"] if lines else {}
 
+    def column(self, name: str) -> list[Any]:
+        """Return a column of the classifier's newest samples: the forward direction first."""
+        rows = self.samples()
+        return [value for _, value in sorted(zip(rows["path"], rows[name], strict=True))] if rows else []
+
     def events(self, name: str) -> list[dict[str, Any]]:
         """Return the data of all events of a type."""
         return [line["data"] for line in journal_of(self._directory) if line.get("event") == name]
@@ -272,6 +277,7 @@ def specs_of(
             epoch=epoch,
             has_replies=True,
             appliances=appliances or {},
+            local=device if offloads_flows else "",
             peers={**MACS, device: MACS[SERVERS[0]]},
         )
     ]

@@ -9,7 +9,10 @@ def program_chain(**params_by_type: dict[str, object]) -> Chain:
     """Return a chain of shipped programs."""
     types = [shipped_manifests()[slug].nf_type for slug in params_by_type]
     nfs = (
-        NfInstance(one.slug, one.slug, one.profile, one.service, params_by_type[one.slug]) for one in types
+        NfInstance(
+            one.slug, one.slug, one.profile, one.service, params_by_type[one.slug], attachment=one.attachment
+        )
+        for one in types
     )
     return Chain("tested", tuple(nfs), rate_pps=1000)
 

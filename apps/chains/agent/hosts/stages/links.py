@@ -1,0 +1,117 @@
+"""The veth pairs of stages. The agent's own process imports this, so it must not need the compiled fast path."""
+
+import fcntl
+import socket
+import struct
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from typing import Final
+
+from apps.chains.agent.shared.interfaces import keep_stack_off
+from apps.chains.agent.shared.local_fabric import VETH_MTU
+from apps.chains.agent.shared.stage_ports import STAGE_INTERFACE, outer_ends
+from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.offloads import udp_segmentation_off
+from nfvportal.datapath.linux.syscalls import offloads_off, set_interface_up
+
+RUNNING_WITHIN_S: Final = 2.0
+# Interfaces are deleted as a group: the kernel then waits only once for the packets in them.
+_DOOMED_GROUP: Final = 0x4E46_5644
+_SIOCGIFFLAGS, _IFF_RUNNING = 0x8913, 0x40
+_in_use: set[str] = set()
+
+
+def pairs_create(peers: Mapping[str, str], namespace_pid: int = 0) -> None:
+    """Create veth pairs, which are down, in place of any that exist. The peers go into a process's namespace.
+
+    Raises:
+        OSError: the kernel refuses.
+    """
+    pairs_delete(peers)
+    place = f"netns {namespace_pid}" if namespace_pid else ""
+    lines = (
+        f"link add {name} mtu {VETH_MTU} type veth peer name {peer} mtu {VETH_MTU} {place}"
+        for name, peer in peers.items()
+    )
+    run_command(["ip", "-batch", "-"], "\n".join(lines))
+    _in_use.update(peers, peers.values())
+    for name in (*peers, *(() if namespace_pid else peers.values())):
+        keep_stack_off(name)
+
+
+def pairs_delete(peers: Mapping[str, str]) -> None:
+    """Undo ``pairs_create``."""
+    _in_use.difference_update(peers, peers.values())
+    _delete(name for _, name in socket.if_nameindex() if name in peers)
+
+
+def remove_leftovers() -> None:
+    """Delete the interfaces of stages that this process has not made."""
+    _delete(
+        name for _, name in socket.if_nameindex() if STAGE_INTERFACE.fullmatch(name) and name not in _in_use
+    )
+
+
+def _delete(names: Iterable[str]) -> None:
+    if lines := [f"link set {name} group {_DOOMED_GROUP}" for name in names]:
+        with suppress(OSError):  # one goes by itself with its peer's namespace
+            run_command(
+                ["ip", "-force", "-batch", "-"], "\n".join([*lines, f"link delete group {_DOOMED_GROUP}"])
+            )
+
+
+def bring_up(names: Iterable[str]) -> None:
+    """Bring interfaces up. Raises ``OSError``."""
+    for name in names:
+        set_interface_up(name, is_up=True)
+
+
+def wait_until_running(names: Iterable[str]) -> None:
+    """Wait until interfaces take frames: the kernel drops them for a moment after the carrier has come."""
+    deadline_s = time.monotonic() + RUNNING_WITHIN_S
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
+        for name in names:
+            request = struct.pack("16s24x", name.encode())
+            while (
+                not struct.unpack_from("H", fcntl.ioctl(control, _SIOCGIFFLAGS, request), 16)[0]
+                & _IFF_RUNNING
+            ):
+                if time.monotonic() > deadline_s:
+                    raise OSError(f"{name} does not come up")
+                time.sleep(0.001)
+
+
+class Wire:
+    """The two ports of a stage. Each attribute has the LAN side, then the WAN side.
+
+    Args:
+        is_segmenting: whether offloaded frames reach the inner ends as finished packets.
+
+    Raises:
+        OSError: the kernel refuses.
+    """
+
+    def __init__(self, name: str, *, is_segmenting: bool) -> None:
+        self.outer, self.inner = outer_ends(name), (f"{name}-li", f"{name}-wi")
+        self._peers = dict(zip(self.outer, self.inner, strict=True))
+        pairs_create(self._peers)
+        for end in self.outer if is_segmenting else ():
+            offloads_off(end)
+            udp_segmentation_off(end)
+        bring_up((*self.inner, *self.outer))
+        wait_until_running((*self.inner, *self.outer))
+        self.outer_indexes = tuple(map(socket.if_nametoindex, self.outer))
+        self.inner_indexes = tuple(map(socket.if_nametoindex, self.inner))
+
+    @property
+    def is_present(self) -> bool:
+        """Whether nobody has deleted it."""
+        try:
+            return tuple(map(socket.if_nametoindex, self.outer)) == self.outer_indexes
+        except OSError:
+            return False
+
+    def close(self) -> None:
+        """Delete it."""
+        pairs_delete(self._peers)
