@@ -86,6 +86,8 @@ def cabled(programs, *settings):
     Args:
         programs: pairs of a type and its parameters.
     """
+    # Unless it is an IPS, Suricata would take the two directions for unrelated flows, and inspect neither.
+    settings = (*settings, "livedev.use-for-tracking=no")
     with wire_box() as box, contextlib.ExitStack() as resources:
         spaces, box.programs = [new_network() for _ in programs], []
         move_port("lan0", spaces[0], "in")

@@ -83,6 +83,7 @@ class ClassifierLoop:
         self._steering = Steering(self._device, self._flows, self._poller, self._read_port)
         # By path: the epoch that the portal wants.
         self._active: Mapping[int, int] = {}
+        self._ports_due_s = 0.0
         self._resolver = Resolver(self._plane.host_tables, self._send_link_frame)
         self._link_frames = LinkFrames(lambda route, frame: self._launch_on(route, frame, PROBE))
         # Those of a new spec, until they are adopted with its rules.
@@ -419,8 +420,10 @@ class ClassifierLoop:
             return
         self._waiter.poll(any(run.spec.keeps_awake for run in self._device.runs.values()))
         self._fabric.clear_error()
-        self._follow_ports()
-        self._follow_forms()
+        if now_s >= self._ports_due_s:
+            self._ports_due_s = now_s + IDLE_TICK_S / 2
+            self._follow_ports()
+            self._follow_forms()
         now_us = self._waiter.time_us()
         for path, flow in self._flows.items():
             flow.give_up(now_us, 2 * self._timeout_us(path, flow))

@@ -23,6 +23,8 @@ from nfvportal.datapath.plane.frame_ring import RingSocket
 SILENT_AFTER_S: Final = 2.0
 # An appliance or a firewall may drop the barrier.
 BARRIER_WITHIN_S: Final = 0.25
+# It may overtake the segments that GRO holds.
+OVERTAKEN_S: Final = 0.002
 
 
 class Steering:
@@ -115,7 +117,7 @@ class Steering:
             return False
         if frame.startswith(BARRIER):
             if port in self._barriers_s:
-                self._barriers_s[port] = 0.0
+                self._barriers_s[port] = time.monotonic() + OVERTAKEN_S
             return True
         if report := StageReport.in_frame(frame):
             self._heard[port] = report.problem, time.monotonic()

@@ -27,7 +27,7 @@ from nfvportal.datapath.linux.bpf import refusal_of
 from nfvportal.datapath.plane.packet_socket import PacketSocket
 
 logger = logging.getLogger(__name__)
-RETRY_AFTER_S, PAUSE_S = 10.0, 60.0
+RETRY_AFTER_S, PAUSE_S, RATE_OVER_S = 10.0, 60.0, 0.1
 # An inline program's proxy sends it a marker twice a second.
 SILENT_AFTER_S: Final = 2.0
 # Between two looks, a program that may normalise packets can put out so many that the row did not wait for.
@@ -57,6 +57,7 @@ class _Stage:
         self._members: object = None
         self.directions: Sequence[_Direction] = ()
         self._problem, self._problem_until_s = "", 0.0
+        self._entered, self._counted_since_s = 0, 0.0
         self._outputs: dict[int, tuple[int, float]] = {}  # by NF index: its count, and since when
         self._idle_at: dict[Host, int] = {}  # how many packets a proxy had got, if all were done
 
@@ -88,6 +89,9 @@ class _Stage:
             self._problem_until_s = now_s + PAUSE_S
         problem = problem or self._silence(now_s)
         self._report(problem or (self._problem if now_s < self._problem_until_s else ""))
+        if now_s - self._counted_since_s >= RATE_OVER_S:
+            self.wire.follow_load(self._entered / (now_s - self._counted_since_s))
+            self._entered, self._counted_since_s = 0, now_s
 
     def _silence(self, now_s: float) -> str:
         """Return the problem of an inline program that puts out nothing."""
@@ -124,6 +128,7 @@ class _Stage:
     def _report(self, problem: str) -> None:
         for each in self.directions:
             whole, by_nf = self._row.take_tallies(each.side) if self._row else (Tally(0, 0, 0, []), {})
+            self._entered += whole.entered
             for branch, tally in by_nf.items():
                 _count(each.run, branch.operator, each.instances[branch.operator], tally)
             dropped_by = tuple(

@@ -103,7 +103,7 @@ class Workspace(Record):
 @inlined
 def note_flow(work: int, record: int, frame: int, seen: int, packets: int, now_us: int) -> None:
     """Count a flow's packets, and propose a busy flow for offloading. Flows that collide restart each other's count."""
-    mixed = key_hash(seen)
+    mixed = key_hash(seen) ^ record << 20  # each segment counts by itself
     bucket = work + Workspace.flow_counts + 8 * (mixed >> 32 & _FLOW_BUCKETS - 1)
     tag = (mixed + (now_us >> 20)) << 8
     if load64(bucket) & ~0xFF == tag:

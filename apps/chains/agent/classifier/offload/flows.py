@@ -35,7 +35,7 @@ PROBES_PER_TICK, PROBES_MAX = 256, 2048
 # The share of the smallest NF table that a chain's offloaded flows may fill.
 TABLE_SHARE: Final = 0.77
 # Short and slow flows are offloaded only while there are fewer flows, and fewer new ones in a second, than this.
-EAGER_FLOWS_MAX, EAGER_PER_S = 10_000, 1000
+EAGER_FLOWS_MAX, EAGER_PER_S = 10_000, 500
 
 
 class _Flow(NamedTuple):

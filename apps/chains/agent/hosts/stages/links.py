@@ -1,6 +1,7 @@
 """The veth pairs of stages. The agent's own process imports this, so it must not need the compiled fast path."""
 
 import fcntl
+import os
 import socket
 import struct
 import time
@@ -12,10 +13,14 @@ from apps.chains.agent.shared.interfaces import keep_stack_off
 from apps.chains.agent.shared.local_fabric import VETH_MTU
 from apps.chains.agent.shared.stage_ports import STAGE_INTERFACE, outer_ends
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.offloads import udp_segmentation_off
-from nfvportal.datapath.linux.syscalls import offloads_off, set_interface_up
+from nfvportal.datapath.linux.offloads import gro_wait_set, napi_threaded_set, udp_segmentation_off
+from nfvportal.datapath.linux.syscalls import offloads_off, offloads_on, set_interface_up
 
 RUNNING_WITHIN_S: Final = 2.0
+# Only a full segment without PSH waits, so requests, responses and ACKs do not.
+GRO_WAIT_NS: Final = 100_000
+# Above this rate, a thread takes what follows a program off its CPU. Waking that would delay a lone packet.
+THREADED_FROM_PPS: Final = 10_000
 # Interfaces are deleted as a group: the kernel then waits only once for the packets in them.
 _DOOMED_GROUP: Final = 0x4E46_5644
 _SIOCGIFFLAGS, _IFF_RUNNING = 0x8913, 0x40
@@ -86,7 +91,8 @@ class Wire:
     """The two ports of a stage. Each attribute has the LAN side, then the WAN side.
 
     Args:
-        is_segmenting: whether offloaded frames reach the inner ends as finished packets.
+        is_segmenting: whether offloaded frames reach the inner ends as finished packets. GRO then joins the TCP
+            segments that those send, which saves all later hops and the receiver most of their work.
 
     Raises:
         OSError: the kernel refuses.
@@ -96,11 +102,16 @@ class Wire:
         self.outer, self.inner = outer_ends(name), (f"{name}-li", f"{name}-wi")
         self._peers = dict(zip(self.outer, self.inner, strict=True))
         pairs_create(self._peers)
-        for end in self.outer if is_segmenting else ():
-            offloads_off(end)
-            udp_segmentation_off(end)
+        for outer, inner in self._peers.items() if is_segmenting else ():
+            offloads_off(outer)
+            udp_segmentation_off(outer)
+            with suppress(OSError):  # it works without, too
+                gro_wait_set(outer, GRO_WAIT_NS)
+                offloads_on(outer, ["gro"])
+                offloads_off(inner, ["tso"])  # else its frames skip GRO
         bring_up((*self.inner, *self.outer))
         wait_until_running((*self.inner, *self.outer))
+        self._is_threaded = False
         self.outer_indexes = tuple(map(socket.if_nametoindex, self.outer))
         self.inner_indexes = tuple(map(socket.if_nametoindex, self.inner))
 
@@ -111,6 +122,15 @@ class Wire:
             return tuple(map(socket.if_nametoindex, self.outer)) == self.outer_indexes
         except OSError:
             return False
+
+    def follow_load(self, rate_pps: float) -> None:
+        """Use threads while a segmenting wire is busy, unless they would lack a CPU or wait behind real-time ones."""
+        has_room = len(os.sched_getaffinity(0)) > 1 and os.sched_getscheduler(0) == os.SCHED_OTHER
+        is_wanted = has_room and rate_pps > THREADED_FROM_PPS / (2 if self._is_threaded else 1)
+        for end in self.outer if is_wanted != self._is_threaded else ():
+            with suppress(OSError):
+                napi_threaded_set(end, is_threaded=is_wanted)
+        self._is_threaded = is_wanted
 
     def close(self) -> None:
         """Delete it."""

@@ -71,7 +71,7 @@ class Row:
             self._resources.callback(os.close, copy)
             struct.pack_into("=q", self._totals, Totals.next_number, SLOT_COUNT + 1)
             for side, steps in directions.items():
-                self._add_steps(name, side, steps, wire.outer_indexes[1 - side])
+                self._add_steps(name, side, steps, wire.inner_indexes[1 - side])
             self._attach(programs.Maps(totals, slots, copy), wire, directions)
             self._resources = self._resources.pop_all()
 

@@ -382,7 +382,7 @@ def _enter(code: Code, maps: Maps, step: Step, number: int, *, is_ingress: bool)
     if not step.branches:
         code.do(op.LOAD_64, 3, STACK, _FIRST_NS)
         _note_time(code, maps, timing_at(number, 0))
-        tc.redirect(code, step.exit, tc.TO_INGRESS)
+        tc.redirect(code, step.exit)
         return
     last = step.branches[-1]
     tc.redirect(code, last.target, helper=tc.REDIRECT_PEER if is_ingress and last.is_peer else tc.REDIRECT)
