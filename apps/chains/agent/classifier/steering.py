@@ -4,7 +4,6 @@ To change form is to change epoch, so nothing is reordered. A row never tells of
 empty once a *barrier* has passed it, a frame that goes in behind the last packet.
 """
 
-import socket
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
@@ -17,6 +16,7 @@ from apps.chains.agent.shared.plane import Poller
 from apps.chains.agent.shared.runs import Device
 from apps.chains.agent.shared.stage_ports import BARRIER, StageReport, outer_ends, stage_name
 from apps.chains.formats.device_spec import PathSpec
+from nfvportal.datapath.linux.syscalls import is_interface_up
 from nfvportal.datapath.plane.frame_ring import RingSocket
 
 # A row reports five times a second.
@@ -77,8 +77,11 @@ class Steering:
         ]
 
     def _missing(self) -> list[str]:
+        """A socket whose interface comes up while its ring is being set up never receives."""
         return [
-            name for name in self._wanted if name not in self.numbers and all(map(_exists, outer_ends(name)))
+            name
+            for name in self._wanted
+            if name not in self.numbers and all(map(is_interface_up, outer_ends(name)))
         ]
 
     def reopen(self) -> None:
@@ -144,10 +147,3 @@ class Steering:
         """Note that packets enter these stages again, or no longer matter."""
         for one in stages:
             self._barriers_s.pop(one.exit_port, None)
-
-
-def _exists(interface: str) -> bool:
-    try:
-        return bool(socket.if_nametoindex(interface))
-    except OSError:
-        return False
