@@ -14,7 +14,8 @@ def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
     def offloaded_packets() -> int:
         moving.read(1_000_000)
         newest = admin.browser.get_json("/api/v1/chains/chains/site/latency/")["newest"]
-        return newest["counters"]["replies"]["offloaded"] if newest else 0
+        is_steered = newest and newest["counters"]["kernel_stages"]
+        return newest["counters"]["replies"]["offloaded"] if is_steered else 0
 
     admin, host = branch.admin, branch.network.host
     with site_chain(branch):
