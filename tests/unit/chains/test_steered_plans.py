@@ -75,7 +75,8 @@ def test_programs_become_a_row_between_offloaded_segments_while_flow_offload_is_
     report_trial(box, kernel_hop_us=20.0)
     deployed(chain_of(*SURICATAS))
     there, back = paths(box)
-    assert (steps(there), steps(back), there.obstacle) == ([0, [[1, 2]], 3], [3, [[2], [1]], 0], "")
+    assert (steps(there), there.obstacle) == ([0, [[1, 2]], 3], "")
+    assert steps(back) == [[[2], [1]], 0], "replies bypass the monitor"
     assert all(one.table_flows for one in there.steered.segments)
     assert there.segments == ()
 
