@@ -3,6 +3,7 @@
 from apps.chains import declarations
 from apps.chains.declarations import managed, owners
 from apps.chains.declarations.alarms import ALARMS
+from apps.chains.declarations.site_page import SITE_PARTS
 from nfvportal.plugins import (
     FLOW,
     PORTAL,
@@ -63,6 +64,7 @@ MANIFEST = AppManifest(
     explain_roles=["chains.classifier"],
     explain_inspection="apps.chains.explain:inspection",
     site_sections=("apps.chains.overview:site_chains", "apps.chains.overview:site_skipped_networks"),
+    site_parts=SITE_PARTS,
     site_history="apps.chains.selectors.timeline:site_history",
     host_panels="apps.chains.selectors.timeline:host_panels",
     site_removal=["apps.chains.services.site_removal:removal_steps"],

@@ -2,6 +2,7 @@
 
 from apps.wan.declarations.links import ACTIONS, EVENTS, GATEWAY_SAMPLES, KERNEL_NEEDS, QUERIES, RULES
 from apps.wan.declarations.reservations import RESERVATION_ACTIONS, RESERVATION_QUERIES
+from apps.wan.declarations.site_page import SITE_PARTS
 from apps.wan.formats.settings import (
     MAX_HISTORY_DAYS,
     STANDBY_AGENT_TIMEOUT_S,
@@ -62,6 +63,7 @@ MANIFEST = AppManifest(
     explain_steps="apps.wan.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
     site_tabs="apps.wan.views.site_tabs:site_tabs",
+    site_parts=SITE_PARTS,
     site_history="apps.wan.selectors.timeline:site_history",
     site_removal=["apps.wan.services.site_removal:removal_steps"],
     search={

@@ -337,12 +337,49 @@ class NavItem:
     Args:
         key: in the navigation, ``g`` and then this key opens the page.
         by_site: whether site-restricted users see the link.
+        children: further pages, which the menu shows below it.
     """
 
     title: str
     url: str
     key: str = ""
     by_site: bool = False
+    children: Sequence["NavItem"] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """Something that users do, which the search finds by its title and its ``keywords``.
+
+    Args:
+        minimum: the lowest role that may do it.
+        by_site: whether site-restricted users may.
+    """
+
+    title: str
+    url: str
+    keywords: str = ""
+    minimum: UserRole = UserRole.VIEWER
+    by_site: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class SitePart:
+    """A part of a tab of a site's page. It is computed only while that tab is open.
+
+    Args:
+        tab: the tab's title. The parts of all apps with the same title share it.
+        function: ``(request, site) -> iterable of SitePanel and SiteBlock``.
+        position: orders the parts, and the tabs by their first part.
+        roles: agent roles, of which a device at the site must have one; without any, all sites have the part.
+        by_site: whether site-restricted users see it.
+    """
+
+    tab: str
+    function: str
+    position: int
+    roles: Sequence[str] = ()
+    by_site: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -469,6 +506,10 @@ class AppManifest:
     port_uses: str = ""
     network_prefixes: str = ""
     denied_sources: str = ""
+    site_parts: Sequence[SitePart] = ()
+    tasks: Sequence[Task] = ()
+    site_drops: str = ""
+    host_names: str = ""
 
     @property
     def unchecked(self) -> list[str]:

@@ -1,8 +1,8 @@
 """What an app's functions return for the overview, the site pages and the search. The core renders them."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Literal
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Literal
 
 # ``idle``: nothing is configured or running, and that is no fault. ``unknown``: data is missing or stale.
 State = Literal["up", "degraded", "down", "unknown", "idle"]
@@ -52,11 +52,18 @@ class MapLink:
 
 @dataclass(frozen=True, slots=True)
 class Cell:
-    """A table cell: a link if it has a ``url``, a badge if it has a ``state``."""
+    """A table cell: a link if it has a ``url``, a badge if it has a ``state``.
+
+    Args:
+        detail: a second line, in small print.
+        at_s: a Unix time, shown before the text in the reader's zone.
+    """
 
     text: str
     url: str = ""
     state: State | Literal[""] = ""
+    detail: str = ""
+    at_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +101,34 @@ class SitePanel:
     note: str = ""
     warning: str = ""
     actions: Sequence[Cell] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class SiteBlock:
+    """A template on a tab of a site's page, with its context, and the paths of the static files that it needs."""
+
+    template: str
+    context: Mapping[str, Any] = field(default_factory=dict)
+    scripts: Sequence[str] = ()
+    styles: Sequence[str] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Drop:
+    """A connection that a firewall or a network function dropped, for a site's drop log.
+
+    Args:
+        at_s: of its latest packet.
+        service: such as ``tcp:443``.
+        cause: the rule or function.
+    """
+
+    at_s: float
+    source: str
+    destination: str
+    service: str
+    packet_count: int
+    cause: Cell
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,10 +49,15 @@ class Period:
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """A line. ``points`` maps some of ``Period.times`` to values; the others are drawn as gaps."""
+    """A line. ``points`` maps some of ``Period.times`` to values; the others are drawn as gaps.
+
+    Args:
+        colour: the number of its colour, for an object that has one on other pages; by default, its position.
+    """
 
     name: str
     points: Mapping[int, float]
+    colour: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

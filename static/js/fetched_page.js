@@ -1,117 +1,180 @@
-// Pages that the server writes: devices, one device, clusters. After a change the page is fetched again, and what differs
-// takes the place of what was there. "data-topic" names the live topics that tell of changes; without it "devices".
-// A button with "data-post" sends "data-body" there, one with "data-delete" deletes; with "data-follows" the page of the
-// job that this starts opens. A link with "data-here" leads to the same page with another query: only what differs changes.
+// Keeps a server-rendered page current: it is fetched again, and its elements with an ID and data-fetched are updated in place.
+//
+// data-topic    the live topics that announce changes; by default, "devices"
+// data-every-s  also fetch at this interval, for values that change without an event
+// data-source   the data-fetched elements inside come from this address instead, and only while it is visible;
+//               it may have a data-every-s of its own
+// data-method   a button that calls data-url with data-body; data-post and data-delete are short forms.
+//               With data-follows, the page of the job that it starts opens.
+// data-here     a link to the same page with another query
+//
+// The window gets the event "fetched" after each update. A page's own script subscribes with `stream`, not with openLive.
 
-import { find, findAll, make, stateChip } from "./dom.js";
-import { Filter } from "./filter.js";
+import { make, stateChip } from "./dom.js";
 import { openLive } from "./live_status.js";
+import { morphChildren } from "./morph.js";
 import { showTimes } from "./page.js";
 import { call, failureWords } from "./rest.js";
-import { showRows } from "./rows.js";
 
 const LEAST_WAIT_MS = 500;
 const TYPING_PAUSE_MS = 150;
 const SHARE = 10; // a page that takes long is fetched less often: at most a tenth of the time
-const ANYWAY_MS = 60_000; // some things change without an event: an answer is late
+const ANYWAY_S = 60; // some things change without an event
 
-/** What must be the same in the new page; else all of it is loaded. */
-const frameOf = (page) => findAll("[data-fetched], .alarms", page).map(({ id, dataset }) => `${id} ${dataset.alarms}`).join();
+/** @type {(selector: string, root?: ParentNode) => HTMLElement[]} */
+const all = (selector, root = document) => [...root.querySelectorAll(selector)].filter((each) => each instanceof HTMLElement);
 
-/** Id of each part that is kept fresh -> its rows; the same text is the same row. */
-const readParts = (page) => new Map(findAll("[data-fetched]", page).map(({ id, children }) => [id, [...children].map((element) => ({ key: element.outerHTML, element }))]));
+/** The page, or an element with a source of its own. */
+class Source {
+  /** @param {HTMLElement | null} holder */
+  constructor(holder) {
+    this.holder = holder;
+    this.waitMs = LEAST_WAIT_MS;
+    this.timer = 0;
+    this.requestCount = 0;
+    const paced = holder ?? all("[data-every-s]:not([data-source])")[0];
+    setInterval(() => document.hidden || this.ask(), 1000 * Number(paced?.dataset.everyS ?? ANYWAY_S));
+  }
 
-const textOf = ({ element }) => `${element.textContent} ${element.dataset.find}`;
+  get address() {
+    const url = new URL(this.holder?.dataset.source ?? "", location.href);
+    for (const [name, value] of new URLSearchParams(location.search)) {
+      if (!url.searchParams.has(name)) url.searchParams.set(name, value);
+    }
+    return url.pathname + url.search;
+  }
 
-showTimes();
-let parts = readParts(document);
-let waitMs = LEAST_WAIT_MS;
-let timer = null;
-let went = Promise.resolve();
+  ask() {
+    this.timer ||= setTimeout(() => this.fetch(), this.waitMs);
+  }
 
+  async fetch() {
+    clearTimeout(this.timer);
+    this.timer = 0;
+    if (this.holder?.closest("[hidden]")) return;
+    const startedMs = performance.now();
+    this.requestCount += 1;
+    const number = this.requestCount;
+    const answer = await fetch(this.address).catch(() => null); // the live stream reports an outage, and asks after it
+    const text = answer?.ok ? await answer.text().catch(() => "") : "";
+    if (number !== this.requestCount) return;
+    if (!this.holder && (answer?.status === 404 || answer?.redirected)) location.reload();
+    else if (text && !answer?.redirected) this.show(new DOMParser().parseFromString(text, "text/html"));
+    this.waitMs = Math.max(LEAST_WAIT_MS, SHARE * (performance.now() - startedMs));
+  }
+
+  /** @param {Document} page */
+  show(page) {
+    if (!this.holder && frameOf(page) !== frameOf(document)) {
+      location.reload();
+      return;
+    }
+    showTimes(page);
+    for (const wanted of this.holder ? outerParts(page) : pageParts(page)) {
+      const element = document.getElementById(wanted.id);
+      if (element) morphChildren(element, wanted);
+    }
+    dispatchEvent(new CustomEvent("fetched", { detail: this.holder }));
+  }
+}
+
+/** @param {Document} page */
+const outerParts = (page) => all("[data-fetched]:not([data-fetched] *)", page);
+
+/** @param {Document} page */
+const pageParts = (page) => outerParts(page).filter((part) => !part.closest("[data-source]"));
+
+/**
+ * What must be the same in the new page; otherwise all of it is loaded.
+ * @param {Document} page
+ */
+const frameOf = (page) => [...pageParts(page), ...all(".alarms", page)].map(({ id, dataset }) => `${id} ${dataset.alarms}`).join();
+
+const sources = [...(pageParts(document).length ? [null] : []), ...all("[data-source]")].map((holder) => new Source(holder));
+
+/** Update the page soon. */
+export function ask() {
+  for (const source of sources) source.ask();
+}
+
+/** Update the page now. */
+export const fetchNow = () => Promise.all(sources.map((source) => source.fetch()));
+
+/** @param {HTMLElement} button */
 async function carryOut(button) {
-  const { post, body, delete: gone, follows } = button.dataset;
+  const { post, delete: gone, method = gone ? "DELETE" : "POST", url = gone ?? post, body = "{}", follows } = button.dataset;
   if (button.ariaBusy === "true") return;
   button.ariaBusy = "true"; // a disabled one loses the keyboard's focus
-  find("#failure").replaceChildren();
+  const failure = document.getElementById("failure");
+  failure?.replaceChildren();
   try {
-    const answer = gone ? await call("DELETE", gone) : await call("POST", post, JSON.parse(body));
+    const headers = button.dataset.method && method !== "POST" ? { "If-Match": "*" } : {};
+    const answer = await call(method, url, method === "DELETE" ? undefined : JSON.parse(body), { headers });
     if (follows !== undefined) location.assign(`/jobs/${answer.id}/`);
-    ask();
+    await fetchNow();
   } catch (error) {
-    find("#failure").replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", "failed"), make("span", null, failureWords(error))));
+    failure?.replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", "failed"), make("span", null, failureWords(error))));
+    failure?.scrollIntoView({ block: "nearest" });
   }
   button.ariaBusy = "false";
 }
 
-function showPart(id, rows) {
-  const focused = document.activeElement?.getAttribute("href");
-  const pressed = document.activeElement?.dataset.names;
-  const holder = find(`#${id}`);
-  showRows(holder, rows, { keyOf: (row) => row.key, build: (row) => row.element, update: () => {} });
-  if (document.activeElement !== document.body) return;
-  if (focused) find(`a[href="${CSS.escape(focused)}"]`, holder)?.focus();
-  if (pressed) find(`[data-names="${CSS.escape(pressed)}"]`, holder)?.focus();
-}
+/** @type {Promise<unknown>} */
+let followed = Promise.resolve();
 
-function show() {
-  for (const [id, rows] of parts) showPart(id, filter && "filtered" in document.getElementById(id).dataset ? filter.apply(rows, textOf) : rows);
-}
-
-async function fetchPage() {
-  timer = null;
-  const startedMs = performance.now();
-  const address = location.pathname + location.search;
-  const answer = await fetch(address).catch(() => null); // away: the live stream says so, and asks when it is back
-  if (address !== location.pathname + location.search) return undefined; // a newer request is under way
-  if (answer?.status === 404 || answer?.redirected) return location.reload();
-  if (answer?.ok) {
-    const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-    if (frameOf(page) !== frameOf(document)) return location.reload();
-    showTimes(page);
-    parts = readParts(page);
-    show();
-  }
-  waitMs = Math.max(LEAST_WAIT_MS, SHARE * (performance.now() - startedMs));
-  return undefined;
-}
-
-export const ask = () => {
-  timer ??= setTimeout(fetchPage, waitMs);
-};
-const filter = find("#filter") && new Filter(show);
-for (const [id, rows] of parts) showPart(id, rows); // all as they came, then what the filter leaves
-const topics = (find("[data-topic]")?.dataset.topic ?? "devices").split(" ");
-const own = find("[data-device]")?.dataset.device;
-show();
-setInterval(ask, ANYWAY_MS);
-document.addEventListener("click", ({ target }) => {
-  const button = target.closest("[data-post], [data-delete]");
-  if (button) carryOut(button);
-});
-document.addEventListener("click", (event) => {
-  const link = event.target.closest("a[data-here]");
-  if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
-  event.preventDefault();
-  // One after the other: each page's links hold what was chosen before.
-  went = went.then(() => {
-    const now = find(`[data-names="${CSS.escape(link.dataset.names)}"]`) ?? link;
-    history.pushState(null, "", now.getAttribute("href") + (now.hash ? "" : location.hash));
-    return fetchPage();
+/**
+ * One after the other: each page's links hold what was chosen before.
+ * @param {HTMLElement} link
+ */
+function follow(link) {
+  followed = followed.then(() => {
+    const now = all(`[data-names="${CSS.escape(link.dataset.names ?? "")}"]`)[0] ?? link;
+    const address = now.getAttribute("href") ?? "";
+    history.pushState(null, "", address.includes("#") ? address : address + location.hash);
+    return fetchNow();
   });
+}
+
+document.addEventListener("click", (event) => {
+  const control = event.target instanceof Element && event.target.closest("[data-method], [data-post], [data-delete], a[data-here]");
+  if (!(control instanceof HTMLElement)) return;
+  if (!(control instanceof HTMLAnchorElement)) carryOut(control);
+  else if (!(event.ctrlKey || event.metaKey || event.shiftKey)) {
+    event.preventDefault();
+    follow(control);
+  }
 });
-// The filters of a server-rendered list apply as the user types.
-const listFilters = find("form[data-list-filters]");
-let typing = null;
-listFilters?.querySelector("button").remove();
-listFilters?.addEventListener("submit", (event) => event.preventDefault());
-listFilters?.addEventListener("input", () => {
-  const query = new URLSearchParams([...new FormData(listFilters)].filter(([, value]) => value));
-  history.replaceState(null, "", `?${query}${location.hash}`);
-  clearTimeout(typing);
-  typing = setTimeout(fetchPage, TYPING_PAUSE_MS);
-});
-addEventListener("popstate", fetchPage);
-const onEvent = (event, data) => (!own || !data.device || String(data.device) === own) && ask();
+
+// The filters of a list apply as the user types.
+for (const form of all("form[data-list-filters]").filter((each) => each instanceof HTMLFormElement)) {
+  let typing = 0;
+  form.querySelector("button")?.remove();
+  form.addEventListener("submit", (event) => event.preventDefault());
+  form.addEventListener("input", () => {
+    const given = [...new FormData(form)].filter(([, value]) => value).map(([name, value]) => [name, String(value)]);
+    history.replaceState(null, "", `?${new URLSearchParams(given)}${location.hash}`);
+    clearTimeout(typing);
+    typing = setTimeout(fetchNow, TYPING_PAUSE_MS);
+  });
+}
+
+const topics = (all("[data-topic]")[0]?.dataset.topic ?? "devices").split(" ").filter(Boolean);
+const device = all("[data-device]")[0]?.dataset.device;
+
+/** @type {(event: string, data: {device?: unknown}) => void} */
+function takeEvent(_event, data) {
+  if (!device || !data.device || String(data.device) === device) ask();
+}
+
+const fetchParts = () => sources.filter((source) => source.holder).map((source) => source.fetch());
+
+addEventListener("popstate", fetchNow);
+addEventListener("tabshown", fetchParts);
 addEventListener("alarmschange", () => topics.includes("alarms") && ask()); // every page follows that topic already
-openLive((stream) => topics.filter((topic) => topic !== "alarms").forEach((topic) => stream.subscribe(topic, ask, onEvent)));
+document.addEventListener("visibilitychange", () => document.hidden || ask());
+fetchParts();
+
+/** The page's live stream. */
+export const stream = openLive((/** @type {import("./live.js").LiveStream} */ made) => {
+  for (const topic of topics.filter((each) => each !== "alarms")) made.subscribe(topic, ask, takeEvent);
+});

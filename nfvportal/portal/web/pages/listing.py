@@ -21,12 +21,17 @@ Rows = QuerySet[Any] | Sequence[Any]
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A column; it is sortable if it has a ``name`` for the query string and a value to sort ``by``."""
+    """A column; it is sortable if it has a ``name`` for the query string and a value to sort ``by``.
+
+    Args:
+        cell: what a ``Table`` shows of a row, if not that value.
+    """
 
     title: str
     name: str = ""
     by: Accessor = ""
     is_number: bool = False
+    cell: Accessor = ""
 
 
 @dataclass(frozen=True, slots=True)
