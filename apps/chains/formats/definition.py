@@ -22,6 +22,7 @@ from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.engine.streams.profile import with_reassembly
+from apps.chains.formats.named_params import firewall_check, without_networks
 from apps.chains.formats.user_values import (
     bit_rate_of,
     boolean_of,
@@ -386,7 +387,10 @@ def settings_check(
         InvalidInputError: naming the field below ``field`` and the limit.
     """
     try:
-        if implementation in MAKERS:
+        params = without_networks(implementation, params)
+        if implementation == "firewall":
+            firewall_check(params)
+        elif implementation in MAKERS:
             make_nf(implementation, params)
         elif implementation in shipped_manifests():
             shipped_manifests()[implementation].checked(params)

@@ -3,14 +3,14 @@
 import contextlib
 import re
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from ipaddress import ip_network
 from typing import Final, NamedTuple
 
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.inputs.notations import list_items
-from nfvportal.common.inputs.values import parse_port_range, quoted
+from nfvportal.common.inputs.services import Service, parse_services
+from nfvportal.common.inputs.values import quoted
 
 TRUSTED, INTERNET_ONLY, ISOLATED = "trusted", "internet_only", "isolated"
 ZONES: Final = {TRUSTED: "trusted", INTERNET_ONLY: "Internet only", ISOLATED: "isolated"}
@@ -37,16 +37,6 @@ class Endpoint(NamedTuple):
 
     def __str__(self) -> str:
         return self.value if self.kind == "prefix" else ":".join(filter(None, self))
-
-
-class Service(NamedTuple):
-    """A protocol, with destination ports such as ``554`` or ``5000-5010``; empty: all."""
-
-    protocol: str
-    ports: str = ""
-
-    def __str__(self) -> str:
-        return ":".join(filter(None, self))
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,9 +82,7 @@ def parse_rule(field: str, value: object) -> ZoneRule:
         raise InvalidInputError(
             field, "gateway can only be a destination: its own connections are not filtered"
         )
-    services = tuple(dict.fromkeys(_services(field, found[4])))
-    if len(services) > MAX_SERVICES:
-        raise InvalidInputError(field, f"must have at most {MAX_SERVICES} services")
+    services = parse_services(field, found[4], MAX_SERVICES)
     if len(comment := " ".join(comment.split())) > 200 or not comment.isprintable():
         raise InvalidInputError(field, "a comment must have at most 200 printable characters")
     return ZoneRule(found[1], source, destination, services, comment)
@@ -129,17 +117,3 @@ def _endpoint(field: str, text: str) -> Endpoint:
         f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, an address, or a prefix without host bits"
     )
     raise InvalidInputError(field, f"{quoted(text)} must be {choices}")
-
-
-def _services(field: str, text: str) -> Iterator[Service]:
-    for item in list_items(text):
-        protocol, colon, ports = item.partition(":")
-        if protocol not in ("tcp", "udp") and item != "icmp":
-            limit = "must be a service like tcp:443, udp:5000-5010, tcp, udp or icmp"
-            raise InvalidInputError(field, f"{quoted(item)} {limit}")
-        yield Service(protocol, ports_text(*parse_port_range(field, ports)) if colon else "")
-
-
-def ports_text(first: int, last: int) -> str:
-    """Return a port or a range as rules and nftables write it."""
-    return str(first) if first == last else f"{first}-{last}"

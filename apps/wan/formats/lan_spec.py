@@ -15,7 +15,7 @@ from apps.wan.engine.lan_values import (
     parse_gateway_address,
     parse_label,
 )
-from apps.wan.engine.zones import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule, ports_text
+from apps.wan.engine.zones import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS, MAX_ROUTED, MAX_SUBNETS
 from nfvportal.common.checks import flag_of, object_of
 from nfvportal.common.errors import InvalidInputError
@@ -32,6 +32,7 @@ from nfvportal.common.inputs.records import (
     whole,
     word,
 )
+from nfvportal.common.inputs.services import ports_text
 from nfvportal.common.inputs.values import parse_mac
 
 MAX_NETWORKS: Final = 16

@@ -8,12 +8,12 @@ from django.db.models import Q
 
 from apps.wan.engine.internet_policy import MODES, parse_inbound
 from apps.wan.engine.traffic_classes import ranges_of
-from apps.wan.engine.zones import ports_text
 from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_FORWARDS, PROTOCOLS, PROVIDERS
 from apps.wan.models import SitePair
 from apps.wan.models.lan import PortForward
 from apps.wan.specs.internet import is_internet_link
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.services import ports_text
 from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device
 
 SSH: Final = range(22, 23)

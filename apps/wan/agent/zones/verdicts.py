@@ -7,9 +7,10 @@ from typing import Final, NamedTuple
 from apps.wan.agent.zones.rules import Site
 from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.engine.site_prefixes import containing
-from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED, TRUSTED, Endpoint, Service, ZoneRule
+from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED, TRUSTED, Endpoint, ZoneRule
 from apps.wan.formats.gateway_spec import SYNC_PORT
 from apps.wan.formats.lan_spec import PROTOCOLS, Forward
+from nfvportal.common.inputs.services import Service
 
 # In place of an interface; no real one has such a name.
 GATEWAY, LINK = "the gateway", "a WAN link"
