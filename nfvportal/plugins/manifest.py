@@ -510,6 +510,8 @@ class AppManifest:
     tasks: Sequence[Task] = ()
     site_drops: str = ""
     host_names: str = ""
+    records_hosts: str = ""
+    config_groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
     @property
     def unchecked(self) -> list[str]:

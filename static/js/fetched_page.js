@@ -8,6 +8,7 @@
 //               With data-follows, the page of the job that it starts opens.
 // data-here     a link to the same page with another query
 //
+// These requests have the header X-Fetched, so that a view can leave out what is not updated.
 // The window gets the event "fetched" after each update. A page's own script subscribes with `stream`, not with openLive.
 
 import { make, stateChip } from "./dom.js";
@@ -55,7 +56,7 @@ class Source {
     const startedMs = performance.now();
     this.requestCount += 1;
     const number = this.requestCount;
-    const answer = await fetch(this.address).catch(() => null); // the live stream reports an outage, and asks after it
+    const answer = await fetch(this.address, { headers: { "X-Fetched": "1" } }).catch(() => null); // the live stream reports an outage, and asks after it
     const text = answer?.ok ? await answer.text().catch(() => "") : "";
     if (number !== this.requestCount) return;
     if (!this.holder && (answer?.status === 404 || answer?.redirected)) location.reload();
