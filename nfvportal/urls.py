@@ -37,7 +37,6 @@ handler500 = "nfvportal.portal.runtime.health.views.failed"
 urlpatterns = [
     path("", include("nfvportal.portal.runtime.health.urls")),
     path("", include("nfvportal.portal.overview.urls")),
-    path("", include("nfvportal.portal.overview.explain.urls")),
     path("", include("nfvportal.portal.accounts.urls")),
     path("alarms/", include("nfvportal.portal.alarms.urls")),
     path("", include("nfvportal.portal.config.changes.urls")),

@@ -62,7 +62,6 @@ MANIFEST = AppManifest(
     explain_roles=["wan.gateway"],
     explain_steps="apps.wan.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
-    site_tabs="apps.wan.views.site_tabs:site_tabs",
     site_parts=SITE_PARTS,
     site_history="apps.wan.selectors.timeline:site_history",
     site_removal=["apps.wan.services.site_removal:removal_steps"],

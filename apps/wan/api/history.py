@@ -1,5 +1,6 @@
 """REST for hosts, the firewall log, and the tools of gateways."""
 
+from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, ClassVar
 
@@ -19,6 +20,7 @@ from apps.wan.selectors.tools import TOOLS, outcome_of, runs_of
 from apps.wan.services.tools import capture_download, tool_start
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.notations import canonical_address
+from nfvportal.plugins import Cell
 from nfvportal.portal.accounts.access import within_sites
 from nfvportal.portal.interfaces.contract import StateConflictError
 from nfvportal.portal.inventory.models import Device
@@ -37,6 +39,10 @@ from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
 _SITE = OpenApiParameter("site", description="name of a site")
 _HOST_FILTERS = [_SITE, OpenApiParameter("q", description="a name, or an IP or MAC address in any notation")]
 PCAP = "application/vnd.tcpdump.pcap"
+
+
+def _record(columns: Sequence[str], row: Sequence[Cell]) -> dict[str, str]:
+    return {column: cell.text for column, cell in zip(columns, row, strict=True)}
 
 
 class LanHostSerializer(serializers.Serializer[LanHost]):
@@ -103,8 +109,8 @@ class LanHostViewSet(ReadViewSet):
         host = self.get_object()
         panels, failed_apps = host_panels(host.gateway.site, request.user, host.addresses)
         tables = [
-            {"title": panel.title, "rows": [{column: cell.text for column, cell in row} for row in rows]}
-            for panel, rows in panels
+            {"title": panel.title, "rows": [_record(panel.columns, row) for row in panel.rows]}
+            for panel in panels
         ]
         return Response({"usage": host_usage(host), "tables": tables, "failed_apps": failed_apps})
 

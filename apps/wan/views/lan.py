@@ -13,20 +13,21 @@ from apps.wan.selectors.lan import LanStatus
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.config.changes.pages import change_page, object_page
 from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.overview.site_tabs import tab_url
 
 # Part of an address -> its section, and the tab that lists the objects.
 KINDS: Final = {
-    "networks": ("wan.networks", "networks"),
-    "reservations": ("wan.dhcp_reservations", "dhcp"),
-    "forwards": ("wan.port_forwards", "firewall"),
+    "networks": ("wan.networks", "lan"),
+    "reservations": ("wan.dhcp_reservations", "lan#reservations"),
+    "forwards": ("wan.port_forwards", "security"),
 }
 # Page -> its tab, and its fields of the LAN settings.
 SETTINGS: Final = {
-    "dns": ("dhcp", ("has_resolver", "domain", "name_servers", "forwarded_domains")),
-    "policy": ("firewall", ("zone_policy",)),
-    "blocked": ("firewall", ("blocked_hosts",)),
-    "helpers": ("firewall", ("connection_helpers",)),
-    "usage": ("usage", ("counts_usage",)),
+    "dns": ("lan#dns", ("has_resolver", "domain", "name_servers", "forwarded_domains")),
+    "policy": ("security", ("zone_policy",)),
+    "blocked": ("security", ("blocked_hosts",)),
+    "helpers": ("security", ("connection_helpers",)),
+    "usage": ("traffic#top-hosts", ("counts_usage",)),
 }
 
 
@@ -35,8 +36,9 @@ def _gateway(name: str, *, is_branch: bool = False) -> Device:
     return get_object_or_404(rows.exclude(pairs_a=None) if is_branch else rows, name=name)
 
 
-def _tab(gateway: Device, tab: str) -> str:
-    return f"/sites/{gateway.site_id}/#{tab}"
+def _tab(gateway: Device, place: str) -> str:
+    tab, _, anchor = place.partition("#")
+    return tab_url(gateway.site_id, tab, anchor)
 
 
 @role_required(Role.ADMIN)
@@ -68,7 +70,7 @@ def zone_policy(request: HttpRequest, name: str, pk: int | None = None) -> HttpR
         "wan.zone_policies",
         pk,
         form_class=partial(GatewayPolicyForm, gateway=gateway),
-        back=_tab(gateway, "firewall"),
+        back=_tab(gateway, "security"),
     )
 
 

@@ -26,7 +26,9 @@ from apps.wan.services.leases import site_lease
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.config.changes.pages import change_page
-from nfvportal.portal.overview.site_page import host_panels, labelled_panels
+from nfvportal.portal.overview.site_blocks import panel_block
+from nfvportal.portal.overview.site_page import host_panels
+from nfvportal.portal.overview.site_tabs import tab_url
 from nfvportal.portal.web.pages.listing import Column, listing_of
 
 COLUMNS: Final = (
@@ -72,10 +74,11 @@ def host(request: HttpRequest, pk: int) -> HttpResponse:
         "reservation": gateway.dhcp_reservations.filter(mac=row.mac).first(),
         "reserve_query": _reserve_query(row, network),
         "failed_apps": failed_apps,
-        "each": {
-            "tab": {"name": "records"},
-            "panels": [*labelled_panels([_usage_panel(row), denied]), *others],
-        },
+        "panels": [
+            panel_block(f"records-{at}", panel).context
+            for at, panel in enumerate([_usage_panel(row), denied, *others], 1)
+        ],
+        "crumbs": [(str(site), site.get_absolute_url()), ("LAN", tab_url(site.pk, "lan"))],
     }
     return render(request, "wan/lan_host.html", shown)
 
@@ -119,7 +122,7 @@ def _usage_panel(row: LanHost) -> SitePanel:
         most = size_text(int(peak["down_bytes"] + peak["up_bytes"]))
         text = f"{datetime.fromtimestamp(peak['at_s'], UTC):%H:00} UTC, {most}"
         rows.append(
-            [Cell(day), *map(Cell, sizes), Cell(text, f"/sites/{row.gateway.site_id}/timeline/?{query}")]
+            [Cell(day), *map(Cell, sizes), Cell(text, f"/sites/{row.gateway.site_id}/history/?{query}")]
         )
     return SitePanel(
         "Usage",

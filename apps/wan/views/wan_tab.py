@@ -1,19 +1,33 @@
-"""Panels of the tab WAN on a site's page, from which all WAN settings and tasks of a branch are one click away."""
+"""The uplinks and headquarters of a branch, on its tab WAN."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import Any
 
+from django.http import HttpRequest
+from django.utils.text import capfirst
+
+from apps.wan.engine.internet_policy import HEADQUARTERS
 from apps.wan.forms.uplinks import end_at
-from apps.wan.models import SitePair
+from apps.wan.models import GatewayRouting, SitePair
 from apps.wan.selectors import link_data, wan_link_list
 from apps.wan.selectors.link_badges import BADGES
+from apps.wan.specs.internet import effective_mode, uses_mode
+from apps.wan.views.gateway_panels import GatewayPanels, gateway_panels
 from nfvportal.common.inputs.values import format_rate
 from nfvportal.plugins import Cell, SitePanel
-from nfvportal.portal.config.section import object_url
-from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.overview.site_tabs import tab_url
 
 
-def uplinks_panel(gateway: Device, *, can_edit: bool) -> SitePanel:
-    """Return the links of a branch."""
+def uplinks(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the links and the headquarters of each branch gateway."""
+    return gateway_panels(request, site, _uplinks, _headquarters)
+
+
+def _uplinks(own: GatewayPanels) -> SitePanel | None:
+    gateway, can_edit = own.gateway, own.can_edit
+    if not gateway.pairs_a.exists():
+        return None
     base, rows = f"/wan/gateways/{gateway.name}/uplinks/", []
     for row in (
         wan_link_list()
@@ -25,7 +39,7 @@ def uplinks_panel(gateway: Device, *, can_edit: bool) -> SitePanel:
         rows.append(
             [
                 Cell(end_at(link, gateway.pk).name, f"{base}{link.pk}/" * can_edit),
-                Cell(label, f"/wan/pairs/{row.pair.name}/", badge),
+                Cell(label, tab_url(gateway.site_id, focus=row.pair.name), badge),
                 *map(Cell, texts),
                 *[Cell("Remove", f"{base}{link.pk}/?delete")] * can_edit,
             ]
@@ -35,61 +49,55 @@ def uplinks_panel(gateway: Device, *, can_edit: bool) -> SitePanel:
     return SitePanel("Uplinks", columns, rows, actions=[Cell("Add uplink", f"{base}add/")] * can_edit)
 
 
-def settings_panel(pairs: Sequence[SitePair], *, can_edit: bool) -> SitePanel:
-    """Return the options of a branch's site pairs."""
-    rows = []
+def _headquarters(own: GatewayPanels) -> SitePanel | None:
+    pairs = list(own.gateway.pairs_a.select_related("gateway_b__site").order_by("headquarters_rank", "pk"))
+    if not pairs:
+        return None
+    status, rows = own.status, []
+    report = status.report.headquarters if status.is_online else {}
     for pair in pairs:
-        summaries = {
-            "Internet": f"{pair.get_internet_access_display()}; "
-            f"SSH from providers is {'allowed' if pair.internet_allows_ssh else 'dropped'}",
-            "QoS": ", ".join(pair.traffic_classes) or "off",
-            "Bonding": f"TCP proxy {'on' if pair.has_tcp_proxy else 'off'}, "
-            f"proxy for IPv6 {'on' if pair.proxies_ipv6 else 'off'}, "
-            f"disjoint paths {'on' if pair.has_disjoint_paths else 'off'}, "
-            f"measured rates {'on' if pair.measures_rates else 'off'}, "
-            f"flow spreading {'on' if pair.spreads_flows else 'off'}",
-            "Failover": f"probe interval {pair.probe_interval_ms:g} ms, multiplier {pair.probe_multiplier}",
-        }
-        rows += [
-            [
-                Cell(title, object_url("wan.site_pairs", pair.pk, part=title.lower()) * can_edit),
-                Cell(text),
-                Cell(pair.name),
-            ]
-            for title, text in summaries.items()
-        ]
-    page = f"/wan/pairs/{pairs[0].name}/"
-    actions = [
-        Cell("Live traffic", page),
-        Cell("Failovers", f"{page}#history"),
-        Cell("Troubleshoot", f"{page}troubleshoot/"),
-    ]
-    return SitePanel("WAN settings", ("Settings", "Summary", "Site pair"), rows, actions=actions)
-
-
-def gateway_panel(gateway: Device, *, can_edit: bool) -> SitePanel:
-    """Return a gateway and its standby."""
-    rows, page = [], f"/wan/gateways/{gateway.name}/"
-    for each in filter(None, (gateway, gateway.standby.device if hasattr(gateway, "standby") else None)):
-        own = each.get_absolute_url()
-        tasks = [
-            Cell("Edit roles", object_url("devices", each.pk, part="roles")),
-            Cell("Replace", f"{own}replace/"),
-            Cell("Revoke", f"{own}revoke/"),
-        ]
-        agent = Cell(
-            "never connected" if each.status == DeviceStatus.UNKNOWN else each.status,
-            state="up" if each.status == DeviceStatus.ONLINE else "unknown",
+        role = Cell("")
+        if report and (pair.headquarters_rank or report["pair"] == pair.name):
+            role = (
+                Cell("in use", state="up")
+                if report["pair"] == pair.name
+                else Cell("not in use", state="idle")
+            )
+        access = dict(pair._meta.get_field("internet_access").flatchoices)[effective_mode(pair)]
+        if uses_mode(pair, HEADQUARTERS):
+            access += ", with local fallback" if pair.internet_fallback else ", without fallback"
+        texts = (str(pair.headquarters_rank or ""), ", ".join(pair.remote_prefixes), capfirst(access))
+        name = Cell(pair.name, tab_url(own.gateway.site_id, "wan", focus=pair.name))
+        rows.append(
+            [own.link(pair.gateway_b.name, f"headquarters/{pair.pk}/"), role, *map(Cell, texts), name]
         )
-        rows.append([Cell(each.name, own), agent, Cell(each.agent_version), *tasks * can_edit])
-    columns = ["Device", "Agent", "Version", *["Roles", "Hardware", "Access"] * can_edit]
+    has_fallback = any(pair.internet_fallback and uses_mode(pair, HEADQUARTERS) for pair in pairs)
     return SitePanel(
-        "Gateway",
-        columns,
+        "Headquarters and Internet access",
+        ("Gateway", "Role", "Rank", "Remote prefixes", "Internet access", "Site pair"),
         rows,
-        actions=[
-            Cell("High availability", page),
-            Cell("Routing and BGP", f"{page}routing/"),
-            Cell("Tools", f"{page}tools/"),
-        ],
+        note="Local fallback skips the headquarters' service chain." if has_fallback else "",
+        warning=_headquarters_warning(pairs, report),
+        actions=own.actions(
+            ("Add backup headquarters", "headquarters/add/"),
+        ),
+    )
+
+
+def _headquarters_warning(pairs: Sequence[SitePair], report: dict[str, Any]) -> str:
+    if report.get("is_fallback"):
+        return "Local fallback is active: Internet traffic breaks out here until a headquarters has been stable again."
+    if report and not report["pair"]:
+        return "No headquarters is reachable."
+    hubs = {pair.gateway_b for pair in pairs if pair.headquarters_rank}
+    connecting = set(
+        GatewayRouting.objects.filter(gateway__in=hubs, connects_branches=True).values_list(
+            "gateway", flat=True
+        )
+    )
+    lacking = sorted(hub.name for hub in hubs if connecting and hub.pk not in connecting)
+    return (
+        f"Branch-to-branch routing is off at {', '.join(lacking)}, so other branches are unreachable there."
+        if lacking
+        else ""
     )

@@ -1,54 +1,31 @@
-"""The timeline of a site, as a page and over REST."""
+"""The timeline of a site over REST, and its recent findings for the site's page."""
 
-from collections.abc import Iterable
-from ipaddress import ip_address
-from typing import Any, Final
+from typing import Final
 
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404, render
+from django.shortcuts import render
 from drf_spectacular.types import OpenApiTypes
 from drf_spectacular.utils import OpenApiParameter, extend_schema
 from rest_framework.request import Request
 from rest_framework.response import Response
 from rest_framework.views import APIView
 
-from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.accounts.access import AnyUser, Role, role_required, within_sites
-from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.overview.site_page import visible_site
 from nfvportal.portal.overview.timeline import site_timeline
+from nfvportal.portal.overview.timeline_parts import addresses_of, findings_compute
 from nfvportal.portal.web.pages.time_range import DEFAULT, PARAMETERS, PRESETS, period_of
 from nfvportal.portal.web.rest.strict import check_filters
 
-MAX_ADDRESSES: Final = 16
 _TIME: Final = "Unix time, or ISO 8601 in UTC"
 
 
-def _site(user: AnyUser, pk: int) -> Site:
-    return get_object_or_404(within_sites(Site.objects.all(), user, "pk"), pk=pk)
-
-
-def _addresses(texts: Iterable[str]) -> list[str]:
-    try:
-        return [str(ip_address(text.partition("%")[0])) for text in texts if text][:MAX_ADDRESSES]
-    except ValueError as error:
-        raise InvalidInputError("address", "must be an IP address") from error
-
-
 @role_required(Role.VIEWER, by_site=True)
-def timeline(request: HttpRequest, pk: int) -> HttpResponse:
-    """Show the findings, charts and events of a time range."""
-    site = _site(request.user, pk)
-    context: dict[str, Any] = {
-        "site": site,
-        "preset": "" if request.GET.get("since") else request.GET.get("range", DEFAULT),
-    }
-    try:
-        context["addresses"] = _addresses(request.GET.getlist("address"))
-        shown = site_timeline(site, request.user, period_of(request.GET), context["addresses"])
-    except InvalidInputError as error:
-        return render(request, "overview/timeline.html", context | {"error": error}, status=400)
-    context |= {"timeline": shown, "period": shown.period, "data": shown.as_json()}
-    return render(request, "overview/timeline.html", context)
+def findings(request: HttpRequest, pk: int) -> HttpResponse:
+    """Return the recent findings for a site's summary, which does not wait for them."""
+    site = visible_site(request.user, pk)
+    context = {"site": site, "recent": findings_compute(site, request.user)}
+    return render(request, "overview/parts/recent_findings.html", context)
 
 
 class TimelineView(APIView):
@@ -70,9 +47,9 @@ class TimelineView(APIView):
     def get(self, request: Request, pk: int) -> Response:
         """Return the tracks, marks and findings of a time range. A series has a value or null for each of `times`."""
         check_filters(request, (*PARAMETERS, "address"), paged=False)
-        query, site = request.query_params, _site(request.user, pk)
+        query, site = request.query_params, visible_site(request.user, pk)
         return Response(
             site_timeline(
-                site, request.user, period_of(query), _addresses(query.getlist("address"))
+                site, request.user, period_of(query), addresses_of(query.getlist("address"))
             ).as_json()
         )

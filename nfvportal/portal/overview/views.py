@@ -3,11 +3,13 @@
 from typing import Any, Final
 
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404, redirect, render
+from django.shortcuts import redirect, render
+from django.urls import reverse
 from django.views.decorators.gzip import gzip_page
 from rest_framework.request import Request
 
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import Role, role_required, within_sites
 from nfvportal.portal.alarms.selectors import open_alarms
 from nfvportal.portal.config.changes.pages import object_page
@@ -15,11 +17,13 @@ from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.overview.dashboard import dashboard
 from nfvportal.portal.overview.event_log import EventForm, event_log, event_rows
 from nfvportal.portal.overview.search import search_all
-from nfvportal.portal.overview.site_page import site_page
+from nfvportal.portal.overview.site_page import site_response, tab_redirect, visible_site
 from nfvportal.portal.overview.site_status import BADGES, RANKS, site_statuses, state_counts
+from nfvportal.portal.overview.site_tabs import SUMMARY, declared_tabs
 from nfvportal.portal.web.pages.listing import MAX_FIND_CHARS, Choice, Column, listing_of
 from nfvportal.portal.web.rest.pagination import KeysetPagination
 
+ADD_SITE: Final = "Add a site"
 SITE_COLUMNS: Final = (
     Column("Site", "name", "label"),
     Column("State", "state", lambda site: RANKS[site.state]),
@@ -58,14 +62,34 @@ def sites(request: HttpRequest) -> HttpResponse:
     listing = listing_of(
         request, rows, SITE_COLUMNS, find_in=["name", "label", "detail"], choices=(*SITE_CHOICES, tags)
     )
-    return render(request, "overview/sites.html", {"listing": listing, "counts": state_counts(rows)})
+    tab = request.GET.get("tab", "")
+    tab_title = declared_tabs().get(tab, "") if tab != SUMMARY else ""
+    context = {
+        "listing": listing,
+        "counts": state_counts(rows),
+        "tab": tab if tab_title else "",
+        "tab_title": tab_title,
+        "add_url": _add_url(),
+    }
+    return render(request, "overview/sites.html", context)
+
+
+def _add_url() -> str:
+    """An app's form also sets up what the site needs, so it comes before the core's."""
+    steps = (step.url for step in registry().first_steps if step.title == ADD_SITE)
+    return next(steps, reverse("object-add", args=["sites"]))
 
 
 @role_required(Role.VIEWER, by_site=True)
-def site(request: HttpRequest, pk: int) -> HttpResponse:
-    """Show a site's state, alarms, devices, links and events, and what each app has there."""
-    row = get_object_or_404(within_sites(Site.objects.all(), request.user, "pk"), pk=pk)
-    return render(request, "overview/site.html", site_page(request, row))
+def site(request: HttpRequest, pk: int, tab: str = SUMMARY) -> HttpResponse:
+    """Show a site's state, and one tab of what the core and the apps have there."""
+    return site_response(request, visible_site(request.user, pk), tab)
+
+
+@role_required(Role.VIEWER, by_site=True)
+def moved_to_tab(request: HttpRequest, pk: int, tab: str, anchor: str = "") -> HttpResponse:
+    """Lead from the address of a former page to the tab that replaced it."""
+    return tab_redirect(request, visible_site(request.user, pk).pk, tab, anchor)
 
 
 @role_required(Role.ADMIN)

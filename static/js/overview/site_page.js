@@ -1,5 +1,21 @@
-// A site's page.
+// A site's page. Its tabs once were fragments of one address, which bookmarks still have.
 
-import { refreshRegularly } from "./refresh.js";
+import "../fetched_page.js";
 
-refreshRegularly();
+/** @type {Record<string, string>} */
+const fragments = JSON.parse(document.getElementById("site-fragments")?.textContent ?? "{}");
+
+function followFragment() {
+  const name = location.hash.slice(1);
+  if (!Object.hasOwn(fragments, name)) return;
+  const target = new URL(fragments[name], location.href);
+  target.search = location.search;
+  location.replace(target);
+}
+
+// After a form was sent to another address, updates and reloads must ask for the tab.
+const address = document.querySelector("[data-address]")?.getAttribute("data-address");
+if (address) history.replaceState(null, "", address);
+
+followFragment();
+addEventListener("hashchange", followFragment);

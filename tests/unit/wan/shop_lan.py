@@ -64,8 +64,10 @@ def pairs_of(name="shop-gw"):
     return {each.name: each.spec for each in parse_gateway_spec(gateway_spec(device(name)))}
 
 
-def page_of(client, site="shop"):
-    return " ".join(client.get(Site.objects.get(name=site).get_absolute_url()).content.decode().split())
+def page_of(client, site="shop", tabs=("wan", "lan", "security", "traffic", "devices")):
+    """Return some tabs of a site's page, one after the other."""
+    base = Site.objects.get(name=site).get_absolute_url()
+    return " ".join(word for tab in tabs for word in client.get(f"{base}{tab}/").text.split())
 
 
 def state_report(name="shop-gw", **data):

@@ -1,20 +1,20 @@
-"""The page "Explain a packet" of a site."""
+"""The part "Explain a packet" on the tab Tools of a site."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, cast
 
 from django import forms
 from django.contrib.auth.models import User
-from django.http import HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404, render
+from django.http import HttpRequest
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.trace_records import PROTOCOLS
-from nfvportal.portal.accounts.access import Role, role_required, within_sites
+from nfvportal.plugins import SiteBlock
 from nfvportal.portal.interfaces.contract import Caller
 from nfvportal.portal.interfaces.services import query_run
 from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.overview.explain.queries import DEFAULT_SOURCE_PORT, devices_of
+from nfvportal.portal.overview.site_blocks import is_refresh
 
 # Verdict -> the state that colours it.
 STATES: Final = {"dropped": "down", "drop": "down", "depends": "degraded", "unknown": "unknown"}
@@ -46,17 +46,17 @@ class PacketForm(forms.Form):
     )
 
     def __init__(self, data: Any, devices: Sequence[Device]) -> None:
-        super().__init__(data)
+        super().__init__(data, auto_id="packet-%s")
         choices = [("", "All"), *((each.name, each.name) for each in devices)]
         cast(forms.ChoiceField, self.fields["device"]).choices = choices
 
 
-@role_required(Role.VIEWER, by_site=True)
-def explain(request: HttpRequest, pk: int) -> HttpResponse:
-    """Show the form and, for the packet in the query string, each device's verdict and steps."""
-    site = get_object_or_404(within_sites(Site.objects.all(), request.user, "pk"), pk=pk)
+def explain(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
+    """Yield the form and, for the packet in the query string, each device's verdict and steps."""
+    if is_refresh(request):
+        return
     devices = {device.name: device for device in devices_of(site)}
-    is_start = request.GET.keys() <= {"source"}  # a host's page links here
+    is_start = request.GET.keys() & PacketForm.base_fields <= {"source"}  # a host's page links here
     form, results = PacketForm(None if is_start else request.GET, list(devices.values())), []
     form.initial = request.GET.dict()
     if devices and form.is_valid():
@@ -67,9 +67,9 @@ def explain(request: HttpRequest, pk: int) -> HttpResponse:
         except InvalidInputError as error:
             field = error.field if error.field in form.fields else None
             form.add_error(field, f"{form[field].label} {error.limit}." if field else str(error))
-    context = {"site": site, "form": form, "has_devices": bool(devices), "results": results}
+    context: dict[str, Any] = {"form": form, "has_devices": bool(devices), "results": results}
     context["dropped_by"] = [each["device"] for each in results if each["verdict"] == "dropped"]
-    return render(request, "explain/packet.html", context)
+    yield SiteBlock("explain/packet.html", context, styles=["css/explain.css"])
 
 
 def _shown(entry: dict[str, Any], device: Device | None) -> dict[str, Any]:

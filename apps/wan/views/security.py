@@ -1,0 +1,140 @@
+"""The firewall of a site's gateways, on its tab Security."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from django.http import HttpRequest
+
+from apps.wan.engine.zones import ZoneRule, rules_of
+from apps.wan.formats.lan_spec import HELPERS
+from apps.wan.models.history import DeniedConnection, LanHost
+from apps.wan.selectors.firewall import age_text, log_panel, rule_hits
+from apps.wan.views.gateway_panels import GatewayPanels, gateway_panels, status_row
+from nfvportal.plugins import Cell, SitePanel
+from nfvportal.portal.inventory.models import Site
+
+PRESETS: Final = (
+    "Without a matching rule, trusted networks reach everything, Internet-only networks the Internet, and isolated "
+    "networks nothing. Other sites reach only trusted networks and forwarded ports."
+)
+
+
+def blocked_hosts(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the hosts that are blocked."""
+    return gateway_panels(request, site, _blocked)
+
+
+def rules(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the zone rules with their hits."""
+    return gateway_panels(request, site, _rules)
+
+
+def forwards(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the port forwards."""
+    return gateway_panels(request, site, _forwards)
+
+
+def helpers(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the connection helpers."""
+    return gateway_panels(request, site, _helpers)
+
+
+def log(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the denied connections."""
+    return gateway_panels(request, site, _log)
+
+
+def _rules(own: GatewayPanels) -> SitePanel:
+    status, policy = own.status, own.status.settings.zone_policy
+    rules = rules_of(policy.rules if policy else ())
+    named = {name for rule in rules for name in rule.names("site")}
+    sites = set(Site.objects.filter(name__in=named).values_list("name", flat=True))
+    rows = []
+    for rule, hits in zip(rules, rule_hits(status), strict=False):
+        ends = rule.source, rule.destination, " ".join(map(str, rule.services)) or "all"
+        last = age_text(hits["last_hit_at_s"]) if hits["last_hit_at_s"] else ""
+        texts = (
+            hits["number"],
+            rule.action,
+            *ends,
+            f"{hits['hit_count']:,}",
+            last,
+            _remark(own, rule, sites),
+        )
+        rows.append([Cell(str(each)) for each in texts])
+    edit = ("Edit rules", f"policies/{policy.pk}/") if policy else ("Add rules", "policies/add/")
+    doubt = status.unconfirmed.message if status.unconfirmed else status.error
+    if not doubt and status.report.networks is None:
+        doubt = "The gateway has not confirmed these rules. If this lasts, update its agent."
+    return SitePanel(
+        f"Zone policy {policy}" if policy else "Zone policy",
+        ("Rule", "Action", "Source", "Destination", "Services", "Hits", "Last hit", "Comment"),
+        rows,
+        empty="No rules.",
+        note=PRESETS,
+        warning=doubt if rules else "",
+        actions=own.actions(edit, ("Select a policy", "settings/policy/")),
+    )
+
+
+def _log(own: GatewayPanels) -> SitePanel:
+    entries = DeniedConnection.objects.filter(gateway=own.gateway)
+    return log_panel("Firewall log", entries, is_recorded=own.status.counts_usage)
+
+
+def _remark(own: GatewayPanels, rule: ZoneRule, sites: set[str]) -> str:
+    if missing := rule.names("network").difference(row.name for row in own.status.networks):
+        return f"No effect: this site has no network {min(missing)}."
+    if missing := rule.names("site") - sites:
+        effect = "applies to all sites" if rule.action == "deny" else "has no effect"
+        return f"There is no site {min(missing)}, so this rule {effect}."
+    return rule.comment
+
+
+def _forwards(own: GatewayPanels) -> SitePanel:
+    rows = [
+        status_row(
+            own.link(row.name, f"forwards/{row.pk}/"),
+            own.status.forward(row),
+            row.get_via_display(),
+            f"{row.get_protocol_display()} {row.ports}",
+            f"{row.target}:{row.target_port or row.ports}",
+            ", ".join(row.sources) or "any",
+        )
+        for row in own.gateway.port_forwards.all()
+    ]
+    columns = ("Name", "State", "Public address", "Ports", "Target", "Sources", "Details")
+    return SitePanel(
+        "Port forwards",
+        columns,
+        rows,
+        "No port forwards.",
+        actions=own.actions(("Add port forward", "forwards/add/")),
+    )
+
+
+def _blocked(own: GatewayPanels) -> SitePanel:
+    entries = own.status.settings.blocked_hosts
+    known = LanHost.objects.filter(gateway=own.gateway, key__in=entries)
+    hosts = {host.key: Cell(str(host), host.get_absolute_url()) for host in known}
+    return SitePanel(
+        "Blocked hosts",
+        ("Address", "Host"),
+        [[Cell(each), hosts.get(each, Cell(""))] for each in entries],
+        "None. Choose Block on a host's page.",
+        actions=own.actions(("Edit blocked hosts", "settings/blocked/")),
+    )
+
+
+def _helpers(own: GatewayPanels) -> SitePanel:
+    names = own.status.settings.connection_helpers
+    return SitePanel(
+        "Connection helpers",
+        ("Protocol", "Control port"),
+        [[Cell(name.upper()), Cell(str(HELPERS[name][1]))] for name in names],
+        "None. Active FTP, TFTP, and some SIP and PPTP clients need one to pass NAT.",
+        warning="Update the gateway's agent: it ignores these."
+        if names and own.gateway.is_agent_older((0, 11))
+        else "",
+        actions=own.actions(("Edit helpers", "settings/helpers/")),
+    )
