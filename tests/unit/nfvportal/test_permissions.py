@@ -161,6 +161,7 @@ def address(pair: SitePair) -> Address:
         return (
             re.sub(r"\{(pk|\w+_id)\}", str(number), path)
             .replace("{name}", name)
+            .replace("{tab}", "devices")
             .replace("{section}", "maintenance_windows")
             .replace("{kind}", "networks")
             .replace("{sha256}", "0")

@@ -5,7 +5,7 @@ from typing import Any
 from django.db import connection
 from django.test import Client
 
-from nfvportal.plugins import Cell, Chart, MapLink, Metric, SearchHit, SiteSection, Tile
+from nfvportal.plugins import Cell, Chart, MapLink, Metric, SearchHit, SitePanel, SiteSection, SiteTab, Tile
 from nfvportal.portal.inventory.models import Site
 
 HERE = f"{__name__}:"
@@ -38,6 +38,14 @@ def section(site: Site, user: Any) -> SiteSection:
         [[Cell(f"<{site.name}>", "/extra/1/"), Cell("spinning", state="up")]] if site.name == "lyon" else []
     )
     return SiteSection("Fans", ["Fan", "State"], rows, len(rows), "/extra/")
+
+
+def part(request: Any, site: Site) -> list[SitePanel]:
+    return [SitePanel("Fans", ["Fan"], [[Cell(f"<{site.name}>")]])]
+
+
+def tabs(site: Site, user: Any) -> list[SiteTab]:
+    return [SiteTab("fans", "Fans", part(None, site)), SiteTab("edit", "Editor", part(None, site))]
 
 
 def search(user: Any, text: str, limit: int) -> list[SearchHit]:

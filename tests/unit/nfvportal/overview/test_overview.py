@@ -202,7 +202,7 @@ def test_the_map_has_the_links_of_apps_and_the_others_of_the_inventory(
     app_enable(map_links=HERE + "map_links")
     links = [
         ("nice-fiber", "down", "/extra/1/"),
-        ("nice-lte", "idle", f"/sites/{nice.pk}/?find=nice-lte#links"),
+        ("nice-lte", "idle", f"/sites/{nice.pk}/devices/?find=nice-lte#links"),
     ]
     assert dashboard("otto")["topology"].data["bundles"] == [(lyon.pk, nice.pk, links)]
 
