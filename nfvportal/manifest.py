@@ -15,6 +15,7 @@ from nfvportal.plugins import (
     Query,
     Retention,
     Setting,
+    Task,
     Topic,
     UserRole,
 )
@@ -72,9 +73,79 @@ EXPLAIN_PACKET = Query(
     by_site=True,
 )
 
+TASKS = (
+    Task("Add a site", "/config/objects/sites/add/", "new create location", UserRole.ADMIN),
+    Task("Add a device", "/devices/add/", "new enrol enroll register install agent", UserRole.ADMIN),
+    Task(
+        "Replace or update a device",
+        "/devices/",
+        "swap hardware RMA upgrade agent firmware revoke",
+        UserRole.ADMIN,
+    ),
+    Task("Change many sites", "/sites/change/", "bulk edit tag rollout template settings", UserRole.ADMIN),
+    Task("Acknowledge an alarm", "/alarms/", "alert", UserRole.OPERATOR, by_site=True),
+    Task(
+        "Schedule maintenance",
+        "/alarms/silences/",
+        "window silence mute suppress alarms alerts notifications",
+        UserRole.OPERATOR,
+        by_site=True,
+    ),
+    Task(
+        "Send alarms by email or chat",
+        "/config/objects/recipients/add/",
+        "add recipient notifications notify alerts Slack Teams webhook pager",
+        UserRole.ADMIN,
+    ),
+    Task(
+        "Explain a packet",
+        "/sites/?tab=tools",
+        "trace test firewall rule why blocked dropped path",
+        by_site=True,
+    ),
+    Task(
+        "See a site's history", "/sites/?tab=history", "timeline outage yesterday events charts", by_site=True
+    ),
+    Task(
+        "Revert a change",
+        "/config/changes/",
+        "undo roll back rollback history",
+        UserRole.OPERATOR,
+        by_site=True,
+    ),
+    Task(
+        "Automate a response",
+        "/automation/rules/add/",
+        "add create automation rule event action trigger",
+        UserRole.OPERATOR,
+    ),
+    Task(
+        "Manage users",
+        "/config/objects/users/",
+        "add new account role permissions restrict reset password",
+        UserRole.ADMIN,
+    ),
+    Task("Change your password", "/password/", "account", by_site=True),
+    Task(
+        "Enable two-factor authentication",
+        "/second-factor/",
+        "2FA MFA TOTP second authenticator account security",
+        by_site=True,
+    ),
+    Task("Create an API token", "/tokens/", "add new key REST bearer revoke", by_site=True),
+    Task(
+        "Export or apply the configuration",
+        "/config/",
+        "backup back up restore import file YAML",
+        UserRole.ADMIN,
+    ),
+    Task("Import from NetBox", "/config/netbox/", "sync inventory sites devices", UserRole.ADMIN),
+)
+
 MANIFEST = AppManifest(
     name="nfvportal",
     title="Platform",
+    tasks=TASKS,
     site_removal=(
         "nfvportal.portal.notices.site_removal:removal_steps",
         "nfvportal.portal.config.netbox.site_removal:removal_steps",
@@ -111,6 +182,10 @@ MANIFEST = AppManifest(
             "nfvportal.portal.inventory.api.serializers:LinkSerializer",
             "nfvportal.portal.inventory.selectors:link_list",
         ),
+    },
+    config_groups={
+        "Inventory": ["sites", "devices", "interfaces", "links"],
+        "Alarms and automation": ["maintenance_windows", "automation_rules"],
     },
     config_sections={
         "sites": "nfvportal.portal.config.inventory_sections:Sites",

@@ -4,6 +4,7 @@ from apps.chains import declarations
 from apps.chains.declarations import managed, owners
 from apps.chains.declarations.alarms import ALARMS
 from apps.chains.declarations.site_page import SITE_PARTS
+from apps.chains.declarations.user_tasks import TASKS
 from nfvportal.plugins import (
     FLOW,
     PORTAL,
@@ -55,7 +56,21 @@ MANIFEST = AppManifest(
     django_app="apps.chains",
     pages="apps.chains.urls",
     api="apps.chains.api.urls",
-    navigation=[NavItem("Chains", "/chains/", key="c")],
+    navigation=[
+        NavItem(
+            "Chains",
+            "/chains/",
+            key="c",
+            children=[
+                NavItem("Chain devices", "/chains/fabric/devices/"),
+                NavItem("Appliances", "/chains/appliances/all/"),
+                NavItem("Placement", "/chains/placement/"),
+                NavItem("NF types", "/chains/catalogue/"),
+                NavItem("Rule sets", "/chains/suricata/rule-sets/"),
+            ],
+        )
+    ],
+    tasks=TASKS,
     first_steps=[
         NavItem("Add an attachment point", "/chains/classifiers/add/"),
         NavItem("Add a chain server", "/chains/servers/add/"),
@@ -396,6 +411,7 @@ MANIFEST = AppManifest(
         "chains.ChainMinute": Retention(at="minute", days=32),
         "chains.LatencySample": Retention(at="at", days=1),
     },
+    config_groups={"Firewall and security": ["chains.rule_sets", "chains.signature_overrides"]},
     config_sections={
         "chains.nf_types": "apps.chains.config:NfTypes",
         "chains.attachment_points": "apps.chains.config:AttachmentPoints",

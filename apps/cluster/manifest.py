@@ -13,13 +13,31 @@ from nfvportal.plugins import (
     NavItem,
     Owner,
     Periodic,
+    Task,
     Topic,
+    UserRole,
 )
 
 PAGE = "/cluster/{cluster}/"
 SWITCH = Owner(["cluster.switch"], {"link": "apps.cluster.selectors.ownership:own_links"})
 OWN_CLUSTERS = {"cluster": "apps.cluster.selectors.ownership:own_clusters"}
 MEMBER = Owner(["cluster.member"], OWN_CLUSTERS)
+
+TASKS = (
+    Task(
+        "Monitor a cluster",
+        "/cluster/add/",
+        "add new etcd OVSDB OVN OpenDaylight ONOS Raft controller",
+        UserRole.ADMIN,
+    ),
+    Task("Deploy a cluster", "/cluster/deploy/", "create new etcd Raft store", UserRole.ADMIN),
+    Task(
+        "Diagnose a network partition",
+        "/cluster/",
+        "cluster leader quorum members cut relay repair split brain",
+    ),
+    Task("Protect a cluster's routes", "/cluster/", "fast failover control network", UserRole.OPERATOR),
+)
 
 MANIFEST = AppManifest(
     name="cluster",
@@ -32,6 +50,7 @@ MANIFEST = AppManifest(
         "ClusterRepairActionEnum": "apps.cluster.api.serializers.REPAIR_ACTIONS",
     },
     navigation=[NavItem("Cluster", "/cluster/", key="r")],
+    tasks=TASKS,
     first_steps=[NavItem("Add a cluster", "/cluster/add/")],
     tile="apps.cluster.overview:tile",
     explain_roles=["cluster.switch"],

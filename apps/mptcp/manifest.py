@@ -16,10 +16,19 @@ from nfvportal.plugins import (
     Periodic,
     Retention,
     Setting,
+    Task,
     Topic,
+    UserRole,
 )
 
 SENSOR = Owner(["mptcp.sensor"])
+
+TASKS = (
+    Task("Add a sensor", "/mptcp/sensors/add/", "new MPTCP multipath monitor", UserRole.ADMIN),
+    Task("Add a collector", "/mptcp/collectors/add/", "new MPTCP sFlow IPFIX", UserRole.ADMIN),
+    Task("Upload a capture", "/mptcp/upload/", "MPTCP analyse pcap file", UserRole.OPERATOR),
+    Task("Block an MPTCP connection", "/mptcp/", "multipath subflows rule", UserRole.OPERATOR),
+)
 
 MANIFEST = AppManifest(
     name="mptcp",
@@ -27,7 +36,23 @@ MANIFEST = AppManifest(
     django_app="apps.mptcp",
     pages="apps.mptcp.urls",
     api="apps.mptcp.api.urls",
-    navigation=[NavItem("MPTCP", "/mptcp/", key="m")],
+    navigation=[
+        NavItem(
+            "MPTCP",
+            "/mptcp/",
+            key="m",
+            children=[
+                NavItem("History", "/mptcp/connections/"),
+                NavItem("Block rules", "/mptcp/block-rules/"),
+                NavItem("Sensors", "/mptcp/sensors/"),
+                NavItem("Collectors", "/mptcp/collectors/"),
+                NavItem("Sites", "/mptcp/sites/"),
+                NavItem("Captures", "/mptcp/captures/"),
+                NavItem("Accuracy", "/mptcp/accuracy/"),
+            ],
+        )
+    ],
+    tasks=TASKS,
     first_steps=[NavItem("Add a sensor", "/mptcp/sensors/add/")],
     topics={
         "mptcp": Topic("apps.mptcp.selectors:mptcp_snapshot"),

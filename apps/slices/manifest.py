@@ -1,9 +1,18 @@
 """Everything that ``slices`` adds to the portal. It has no code on devices."""
 
 from apps.slices.declarations import ACTIONS, EVENTS, QUERIES
-from nfvportal.plugins import AlarmKind, AppManifest, Benchmark, Demo, NavItem, Periodic
+from nfvportal.plugins import AlarmKind, AppManifest, Benchmark, Demo, NavItem, Periodic, Task, UserRole
 
 PAGE = "/slices/{name}/"
+
+TASKS = (
+    Task(
+        "Request a slice",
+        "/slices/add/",
+        "add create new guarantee reserve bandwidth latency",
+        UserRole.OPERATOR,
+    ),
+)
 
 MANIFEST = AppManifest(
     name="slices",
@@ -12,6 +21,7 @@ MANIFEST = AppManifest(
     api="apps.slices.api.urls",
     pages="apps.slices.urls",
     navigation=[NavItem("Slices", "/slices/", key="n")],
+    tasks=TASKS,
     tile="apps.slices.overview:tile",
     explain_steps="apps.slices.explain:steps",
     site_sections=["apps.slices.overview:site_slices"],
@@ -72,6 +82,7 @@ MANIFEST = AppManifest(
         "slices.Assurance": "one row per slice",
         "slices.SliceMonth": "one row per slice and month",
     },
+    config_groups={"WAN and routing": ["slices.slices"]},
     config_sections={"slices.slices": "apps.slices.config:Slices"},
     agent_modules=["apps.slices.declarations"],  # the manifest imports it
     benchmarks={

@@ -3,6 +3,7 @@
 from apps.wan.declarations.links import ACTIONS, EVENTS, GATEWAY_SAMPLES, KERNEL_NEEDS, QUERIES, RULES
 from apps.wan.declarations.reservations import RESERVATION_ACTIONS, RESERVATION_QUERIES
 from apps.wan.declarations.site_page import SITE_PARTS
+from apps.wan.declarations.user_tasks import TASKS
 from apps.wan.formats.settings import (
     MAX_HISTORY_DAYS,
     STANDBY_AGENT_TIMEOUT_S,
@@ -41,7 +42,19 @@ MANIFEST = AppManifest(
     django_app="apps.wan",
     pages="apps.wan.urls",
     api="apps.wan.api.urls",
-    navigation=[NavItem("WAN", "/wan/", key="w", by_site=True)],
+    navigation=[
+        NavItem(
+            "WAN",
+            "/wan/",
+            key="w",
+            by_site=True,
+            children=[
+                NavItem("Report", "/wan/report/", by_site=True),
+                NavItem("Hosts", "/wan/lan-hosts/", by_site=True),
+            ],
+        )
+    ],
+    tasks=TASKS,
     first_steps=[NavItem("Add a site", "/wan/sites/add/")],
     shortcuts={"1…9": "focus that link"},
     topics={
@@ -407,6 +420,16 @@ MANIFEST = AppManifest(
         "wan.FailoverEvent": Retention(
             at="detected_at", days=397, per="wan_link", rows_per=5_000, only={"restored_at__isnull": False}
         ),
+    },
+    config_groups={
+        "LAN, DHCP and DNS": ["wan.networks", "wan.dhcp_reservations", "wan.lan_settings"],
+        "Firewall and security": ["wan.port_forwards", "wan.zone_policies"],
+        "WAN and routing": [
+            "wan.site_pairs",
+            "wan.standby_gateways",
+            "wan.gateway_routing",
+            "wan.bgp_neighbours",
+        ],
     },
     config_sections={
         "wan.networks": "apps.wan.config.lan:Networks",

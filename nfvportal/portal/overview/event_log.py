@@ -41,6 +41,11 @@ class EventForm(forms.Form):
     since = forms.DateTimeField(widget=MomentField.widget, required=False, label="From")
     until = forms.DateTimeField(widget=MomentField.widget, required=False)
 
+    def offer(self, sites: QuerySet[Site], devices: QuerySet[Device]) -> None:
+        """Accept only these names, so that an error does not reveal which others exist."""
+        self.fields["site"] = _name_field(sites, "site")
+        self.fields["device"] = _name_field(devices, "device")
+
 
 class EventRow(NamedTuple):
     """An event in a table; ``device_url`` is empty if it has no device, or the device was deleted."""

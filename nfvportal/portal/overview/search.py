@@ -1,4 +1,4 @@
-"""Search across the inventory, alarms, the apps and the manual. Every hit is a page that the user may open."""
+"""Search across tasks, pages, objects, alarms and the manual. Every hit is a page that the user may open."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -26,6 +26,8 @@ HITS_SHOWN_ALONE: Final = 100
 CLOSEST_FIRST: Final = (Length("name"), "name")
 # TABLE: category -> its function, like ``search`` in a manifest. The apps' categories follow, then the manual.
 CATEGORIES: Final = {
+    "Tasks": "nfvportal.portal.overview.search_tasks:search_tasks",
+    "Pages": "nfvportal.portal.overview.search_tasks:search_pages",
     "Sites": f"{__name__}:search_sites",
     "Devices": f"{__name__}:search_devices",
     "Interfaces": f"{__name__}:search_interfaces",

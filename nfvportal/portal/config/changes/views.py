@@ -9,7 +9,6 @@ from django.shortcuts import get_object_or_404, render
 from django.utils.text import Truncator, capfirst
 
 from nfvportal.plugins import Cell
-from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import Role, has_role, role_required, within_sites
 from nfvportal.portal.config.changes.diffs import Differ, value_text
 from nfvportal.portal.config.changes.fields import label_of
@@ -22,12 +21,12 @@ from nfvportal.portal.config.changes.selectors import (
     pending_devices,
     record_list,
 )
-from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.changes.settings_area import section_title, settings_groups
 from nfvportal.portal.config.entries import key_of
 from nfvportal.portal.config.masks import masks_replaced, snapshot
 from nfvportal.portal.config.models import ChangeSet
 from nfvportal.portal.config.outcome import key_name
-from nfvportal.portal.config.section import Section, object_url
+from nfvportal.portal.config.section import object_url
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.web.pages.listing import Column, listing_of
 from nfvportal.portal.web.pages.widgets import MomentField, SuggestingInput
@@ -104,23 +103,10 @@ def revert(request: HttpRequest, pk: int) -> HttpResponse:
     return change_page(request, lambda data: RevertForm(data, plan))
 
 
-def _plural(section: Section) -> str:
-    return str(
-        capfirst(f"{section.title}s" if section.title else section.rows().model._meta.verbose_name_plural)
-    )
-
-
 @role_required(Role.VIEWER, by_site=True)
 def sections(request: HttpRequest) -> HttpResponse:
-    """List the kinds of objects that the user may read, by app."""
-    readable = {
-        each.name: _plural(each) for each in sections_for(request.user) if each.may_read(request.user)
-    }
-    groups = {
-        app.title: [(name, readable[name]) for name in app.config_sections if name in readable]
-        for app in registry().manifests
-    }
-    return render(request, "changes/sections.html", {"groups": groups})
+    """Show the index of Settings."""
+    return render(request, "changes/sections.html", {"groups": settings_groups(request.user)})
 
 
 @role_required(Role.VIEWER, by_site=True)
@@ -152,7 +138,7 @@ def objects(request: HttpRequest, section: str) -> HttpResponse:
         lines.append([(column.title, cell) for column, cell in zip(columns, cells, strict=True)])
     shown = {
         "section": found,
-        "title": _plural(found),
+        "title": section_title(found),
         "listing": listing,
         "rows": lines,
         "may_write": may_write,

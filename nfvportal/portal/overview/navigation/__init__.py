@@ -1,0 +1,1 @@
+"""The menu and the breadcrumbs of every page."""
