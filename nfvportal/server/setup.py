@@ -528,7 +528,7 @@ def prepare(kind: str) -> None:
         python_packages_ensure("dev" if is_test else "base")
         npm_packages_ensure(CHECKOUT, "front-end files")
         if is_test:
-            npm_packages_ensure(JAVASCRIPT_TOOLS, "Biome and tsc")
+            npm_packages_ensure(JAVASCRIPT_TOOLS, "Biome, tsc and axe-core")
         tools.result()
     took_s = time.monotonic() - started_s
     if took_s > 2:
