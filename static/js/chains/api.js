@@ -44,7 +44,6 @@ export const remove = (name) => call("POST", `${chainPath(name)}remove/`);
 export const trace = (name) => call("POST", `${chainPath(name)}trace/`);
 export const apply = (planId) => call("POST", `${BASE}/plans/${part(planId)}/apply/`);
 export const verify = (planId) => call("POST", `${BASE}/plans/${part(planId)}/verify/`);
-export const endedConnections = (planId) => call("GET", `${BASE}/plans/${part(planId)}/ended-connections/`);
 export const planGet = (planId) => call("GET", `${BASE}/plans/${part(planId)}/`);
 export const plansOf = async (name) => rowsOf(await call("GET", `${BASE}/plans/?chain=${part(name)}&page_size=200`));
 

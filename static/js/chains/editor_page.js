@@ -6,7 +6,7 @@ import { openLive } from "../live_status.js";
 import { failureWords } from "../rest.js";
 import { reveal } from "../tabs.js";
 import { AlertsPanel } from "./alerts_panel.js";
-import { apply, chainDelete, endedConnections, nfTypes, plan, planGet, remove, rollback, trace, verify } from "./api.js";
+import { apply, chainDelete, nfTypes, plan, remove, rollback, trace, verify } from "./api.js";
 import { followBaseline } from "./baseline.js";
 import { showBranches, showHistory, showSpread } from "./charts.js";
 import { showHistograms } from "./histograms.js";
@@ -15,6 +15,7 @@ import { JobsLine } from "./jobs_line.js";
 import { LiveChain } from "./live_model.js";
 import { showDeployment, showHops, showLiveGraph, showMeasured, showTrace, showVerdict, verdictOf } from "./live_panel.js";
 import { PastPanel } from "./past_panel.js";
+import { confirmPlan } from "./preview.js";
 import { showMet } from "./proposal.js";
 import { readOnlyChain } from "./read_only.js";
 import { packetRate } from "./words.js";
@@ -22,10 +23,12 @@ import { packetRate } from "./words.js";
 const options = find("#chain").dataset;
 const canOperate = options.canOperate === "true";
 const { name } = options;
+const APPLY_NEXT = "applyNext";
 const model = new LiveChain();
 let stream = null;
 let jobsLine = null;
 let chartsQueued = false;
+let wantsApply = false;
 let types = new Map(); // the catalogue, for those who only look
 
 function fail(what, error) {
@@ -36,12 +39,13 @@ function fail(what, error) {
 function onSaved(chain) {
   if (name) return;
   editor.history.reset(editor.draft);
-  location.assign(`/chains/${encodeURIComponent(chain.name)}/`);
+  history.replaceState({ [APPLY_NEXT]: wantsApply }, "", `/chains/${encodeURIComponent(chain.name)}/`);
+  location.reload();
 }
 
 const editor = canOperate ? new Editor({ name, onSaved }) : null;
 const alerts = name ? new AlertsPanel(name) : null;
-const past = name ? new PastPanel(name, canOperate ? { apply: (id, version) => askApply(id, version), restored: (chain) => editor.takeNews(chain) } : null) : null;
+const past = name ? new PastPanel(name, canOperate ? { apply: askApply, restored: (chain) => editor.takeNews(chain) } : null) : null;
 
 async function loadTypes() {
   try {
@@ -77,27 +81,31 @@ async function runApply(planId) {
   if (job?.state === "succeeded" && !editor.history.isDirty) reveal(find("#live"));
 }
 
-async function askApply(planId, version) {
-  const dialog = find("#confirm-apply");
-  const { overlaps, cautions = [] } = await planGet(planId).catch(() => ({ overlaps: ["Could not check for overlaps with other chains"] }));
-  const isOld = version !== undefined && version !== model.chain.version;
-  const how = model.isLive ? `replaces plan ${model.livePlan.id} as soon as every device is ready` : "goes live as soon as every device is ready";
-  setText(find(".confirm-words", dialog), `Plan ${planId} of ${name} ${how}.${isOld ? ` Warning: it is based on version ${version}; the chain is now at version ${model.chain.version}.` : ""}`);
-  find(".confirm-overlaps", dialog).replaceChildren(...overlaps.map((words) => `${words}.`).concat(cautions).map((words) => make("p", { class: "notice", "data-level": "warning" }, words)));
-  dialog.returnValue = "";
-  dialog.onclose = () => dialog.returnValue === "yes" && runApply(planId);
-  dialog.showModal();
-  await showEnded(find(".confirm-ended", dialog), planId);
+async function askApply(planId) {
+  try {
+    if (await confirmPlan(planId)) await runApply(planId);
+  } catch (error) {
+    fail("No preview", error);
+  }
 }
 
-async function showEnded(holder, planId) {
-  const summary = make("p", null, "Asking the attachment point for its open connections …");
-  const list = make("ul", null);
-  holder.replaceChildren(summary, list);
-  const { connections = [], unknown } = await endedConnections(planId).catch(() => ({ unknown: "The request failed." }));
-  const total = connections.reduce((sum, row) => sum + row.count, 0);
-  setText(summary, `Open connections that a firewall in it would end: ${total || (unknown ? "unknown" : "none")}. ${unknown}`);
-  list.append(...connections.slice(0, 10).map((row) => make("li", null, `${row.client} to ${row.server}, ${row.service} (${row.count})`)));
+/** A new chain continues on its own page, which its first save opens. */
+async function saveAndApply() {
+  find("#failure").replaceChildren();
+  wantsApply = true;
+  const isSaved = !editor.history.isDirty || (await editor.save());
+  wantsApply = false;
+  if (!isSaved || !name) return;
+  find("#job-line").scrollIntoView({ block: "nearest" });
+  const job = await jobsLine.run("Plan", () => plan(name));
+  if (job?.state === "succeeded") await askApply(job.result.plan);
+}
+
+function addSaveAndApply() {
+  const button = make("button", { class: "button button-primary button-small", type: "button", id: "save-apply" }, "Save and apply");
+  button.addEventListener("click", () => button.ariaDisabled === "true" || saveAndApply());
+  find("#save").classList.remove("button-primary");
+  find("#save").after(button);
 }
 
 function askRemove() {
@@ -140,7 +148,7 @@ async function runTrace() {
 
 const OPERATIONS = {
   plan: runPlan,
-  apply: () => askApply(model.plan.id, model.plan.chain_version),
+  apply: () => askApply(model.plan.id),
   verify: runVerify,
   rollback: () => jobsLine.run("Roll back", () => rollback(name)),
   trace: runTrace,
@@ -153,9 +161,11 @@ const isApplying = () => ["pending", "applying"].includes(model.status);
 
 /** Which operations make sense now. */
 function showOperations() {
-  if (!canOperate || !name) return;
+  if (!canOperate) return;
   const { deployment, plan: newest } = model;
   const isBusy = jobsLine.isBusy || isApplying();
+  find("#save-apply").ariaDisabled = String(isBusy || editor.isSaving || editor.problems().length > 0);
+  if (!name) return;
   const can = {
     plan: editor.version !== null && !editor.problems().length,
     apply: newest?.kind === "plan" && newest.id !== model.livePlan?.id,
@@ -245,6 +255,10 @@ function takeSnapshot(data) {
   show();
   queueCharts();
   find("#chain").dataset.loaded = "true";
+  if (editor && history.state?.[APPLY_NEXT]) {
+    history.replaceState(null, "");
+    saveAndApply();
+  }
 }
 
 function takeEvent(event, data) {
@@ -278,6 +292,7 @@ function start() {
   });
   jobsLine = new JobsLine(find("#job-line"), stream);
   for (const [operation, run] of Object.entries(OPERATIONS)) find(`[data-operation="${operation}"]`)?.addEventListener("click", ({ currentTarget }) => currentTarget.ariaDisabled === "true" || run());
+  if (editor) addSaveAndApply();
   if (editor && !name) {
     editor.offerKept();
     editor.changed();
@@ -286,6 +301,7 @@ function start() {
   loadTypes();
   setInterval(show, 1000);
   for (const event of ["livechange", "chainbusy", "chaindraft"]) addEventListener(event, () => (event === "livechange" ? show() : showOperations()));
+  showOperations();
   addEventListener("themechange", redraw);
   addEventListener("tabshown", redraw);
 }

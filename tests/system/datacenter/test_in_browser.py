@@ -95,7 +95,7 @@ def plan_and_apply(page: Page) -> None:
     job_ends(page, "Plan")
     expect(page.locator('[data-planned="plan"]')).to_be_visible()
     press(page, operation(page, "apply"))
-    press(page, page.get_by_role("dialog", name="Apply this plan?").get_by_role("button", name="Apply"))
+    press(page, page.get_by_role("dialog", name="Apply these changes?").get_by_role("button", name="Apply"))
     job_ends(page, "Apply plan")
 
 

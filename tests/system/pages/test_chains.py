@@ -279,6 +279,24 @@ def test_the_page_keeps_the_focus_refuses_odd_numbers_and_says_what_happened(
     expect(admin_page.locator("#failure")).to_contain_text("this chain has been deleted")
 
 
+def test_save_and_apply_of_a_new_chain_ends_in_one_preview(watched: WatchedPage, admin_page: Page) -> None:
+    """This portal has no server, so the preview gives that reason."""
+    watched.open("/chains/new/?draw=monitor")
+    drawn(admin_page, "monitor")
+    button = admin_page.get_by_role("button", name="Save and apply")
+    expect(button).to_be_disabled()
+    admin_page.get_by_role("textbox", name="Name", exact=True).fill("one-step")
+    button.click()
+    dialog = admin_page.get_by_role("dialog", name="The chain cannot be applied")
+    expect(dialog).to_contain_text("No chain server is available")
+    expect(dialog.get_by_role("button")).to_have_text(["Close"])
+    assert admin_page.url.endswith("/chains/one-step/")
+    admin_page.reload()
+    expect(admin_page.locator("#chain")).to_have_attribute("data-loaded", "true")
+    expect(admin_page.locator("#job-line")).to_be_empty()
+    chain_delete(admin_page, "one-step")
+
+
 def test_versions_are_restored(watched: WatchedPage, admin_page: Page, chain: Callable[..., str]) -> None:
     name = chain("restored", "vpn", "monitor")
     call(admin_page, "PUT", f"chains/{name}/", chain_body(name, ["vpn"]), {"If-Match": '"1"'})

@@ -1,0 +1,1 @@
+"""Pages of chains, one module for each page or tab. ``?part=`` asks a page for one fragment."""
