@@ -2,10 +2,10 @@
 
 from django.urls import path
 
-from apps.wan.views import lan, lan_hosts, pairs, routing, tools
+from apps.wan.views import lan, lan_hosts, moved, pairs, routing, standby, tools
 
 urlpatterns = [
-    path("", pairs.index, name="wan"),
+    path("", pairs.pair_list, name="wan"),
     path("sites/add/", pairs.site_add, name="wan-site-add"),
     path("report/", pairs.report, name="wan-report-page"),
     path("hosts/<str:name>/", pairs.host_settings_page, name="wan-host-settings"),
@@ -15,9 +15,16 @@ urlpatterns = [
     path("lan-hosts/<int:pk>/unblock/", lan_hosts.host_unblock, name="wan-lan-host-unblock"),
     path("tool-runs/<int:pk>/bandwidth/", tools.bandwidth, name="wan-tool-bandwidth"),
     path("gateways/<str:name>/tools/", tools.tools, name="wan-tools"),
-    path("gateways/<str:name>/", pairs.gateways, name="wan-gateways"),
-    path("gateways/<str:name>/change/", pairs.gateways_change, name="wan-gateways-change"),
-    path("gateways/<str:name>/routing/", routing.routing, name="wan-routing"),
+    path(
+        "gateways/<str:name>/",
+        moved.gateway,
+        {"tab": "devices", "anchor": "high-availability"},
+        name="wan-gateways",
+    ),
+    path("gateways/<str:name>/change/", standby.standby_change, name="wan-gateways-change"),
+    path(
+        "gateways/<str:name>/routing/", moved.gateway, {"tab": "lan", "anchor": "routing"}, name="wan-routing"
+    ),
     path("gateways/<str:name>/routing/change/", routing.routing_change, name="wan-routing-change"),
     path("gateways/<str:name>/headquarters/add/", lan.backup_add, name="wan-backup-add"),
     path("gateways/<str:name>/headquarters/<int:pk>/", lan.headquarters, name="wan-headquarters"),
@@ -29,6 +36,6 @@ urlpatterns = [
     path("gateways/<str:name>/<slug:kind>/add/", lan.lan_row, name="wan-lan-add"),
     path("gateways/<str:name>/<slug:kind>/<int:pk>/", lan.lan_row, name="wan-lan-row"),
     path("pairs/", pairs.pair_list, name="wan-pairs"),
-    path("pairs/<slug:name>/", pairs.pair, name="wan-pair"),
-    path("pairs/<slug:name>/troubleshoot/", pairs.troubleshoot, name="wan-troubleshoot"),
+    path("pairs/<slug:name>/", moved.pair, {"tab": "summary"}, name="wan-pair"),
+    path("pairs/<slug:name>/troubleshoot/", moved.pair, {"tab": "tools"}, name="wan-troubleshoot"),
 ]

@@ -94,7 +94,10 @@ class Operator:
     # Pages
 
     def page(self, path: str) -> str:
-        status, _, page = self.browser.request("GET", path)
+        """Return a page, or the tab of a site that its address leads to."""
+        status, headers, page = self.browser.request("GET", path)
+        if status == 302 and headers["Location"].startswith("/sites/"):
+            return self.page(headers["Location"].partition("#")[0])
         assert status == 200, (path, status)
         return page.decode()
 

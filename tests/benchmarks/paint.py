@@ -83,11 +83,11 @@ def _log_in(browser: Browser, portal: WholePortal) -> tuple[Page, str]:
     context = browser.new_context(viewport={"width": 1400, "height": 900})
     context.add_init_script(OBSERVE)
     page = context.new_page()
-    page.goto(f"{portal.url}login/?next=/wan/")
+    page.goto(f"{portal.url}login/?next=/wan/pairs/branch-hq/")
     page.get_by_label("Username").fill("admin")
     page.get_by_label("Password").fill(portal.password)
     page.get_by_role("button", name="Log in").click()
-    page.wait_for_url("**/wan/")
+    page.wait_for_url("**/sites/*/?focus=branch-hq")
     cookies = context.cookies()
     return page, "; ".join(f"{cookie['name']}={cookie['value']}" for cookie in cookies)
 
@@ -192,7 +192,7 @@ def crowd_rows(size: int, options: BenchOptions) -> list[Row]:
         page, cookie = _log_in(browser, portal)
         for link in LINKS:
             _wait_state(page, link, "up", UP_WITHIN_S)
-        assert urlsplit(page.url).path == "/wan/"
+        assert urlsplit(page.url).path.startswith("/sites/")
         return [_row(figure, portal, page, cookie, size, options)]
 
 

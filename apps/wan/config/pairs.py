@@ -133,7 +133,7 @@ class SitePairs(Section):
 
     def page_of(self, row: SitePair) -> str:
         """Return the branch's page."""
-        return f"/sites/{row.gateway_a.site_id}/#wan"
+        return f"/sites/{row.gateway_a.site_id}/wan/"
 
     def dependents(self, row: SitePair) -> Iterator[str]:
         """Name the connection, and its reservations."""

@@ -29,7 +29,7 @@ class _RoutingSection(GatewaySection):
 
     def page_of(self, row: Any) -> str:
         """Return the gateway's routing page."""
-        return f"/wan/gateways/{row.gateway.name}/routing/"
+        return f"/sites/{row.gateway.site_id}/lan/#routing"
 
 
 class RoutingSettings(_RoutingSection):

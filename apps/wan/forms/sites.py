@@ -216,7 +216,7 @@ class BranchForm(FirstSiteForm):
                 **{name: fields[name] for name in BONDING_FIELDS},
             },
         )
-        return pair.gateway_a, f"/wan/pairs/{pair.name}/", code
+        return pair.gateway_a, pair.gateway_a.site.get_absolute_url(), code
 
     def _uplink(self, end: Interface) -> Uplink:
         rate_bps = self.cleaned_data[f"rate_{end.pk}"]

@@ -39,6 +39,7 @@ class LinkPast:
     since_s: float = -inf
     until_s: float = inf
     failovers: list[Span] = field(default_factory=list)
+    colour: int | None = None
 
     @property
     def is_removed(self) -> bool:

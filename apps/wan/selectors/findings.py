@@ -14,6 +14,7 @@ from apps.wan.models import FailoverEvent
 from apps.wan.models.history import BusiestHost, LanHost
 from apps.wan.selectors.downtime import Downtime, LinkPast
 from apps.wan.selectors.history import sql_rows
+from apps.wan.selectors.link_badges import LOSS_RATIO
 from apps.wan.selectors.minutes import gateway_minutes_sql, period_minutes_sql
 from apps.wan.selectors.pair_lines import rate_text, size_text
 from nfvportal.plugins import Finding, Period
@@ -22,7 +23,7 @@ from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.web.pages.durations import duration_text
 
 # Limits of a minute's means.
-LOSS_RATIO, RTT_MS, JITTER_MS, FULL_SHARE, CPU_PERCENT = 0.02, 300, 30, 0.8, 90
+RTT_MS, JITTER_MS, FULL_SHARE, CPU_PERCENT = 300, 30, 0.8, 90
 # A host is named if it had this share of a full link's traffic.
 HOST_SHARE: Final = 0.5
 # Of each rule and link, the longest episodes.

@@ -24,7 +24,7 @@ TALKERS_SHOWN: Final = 20
 LIVE_WITHIN: Final = timedelta(seconds=30)
 BREAKS_OUT: Final = (
     "If the target sends first, as in a call, it uses local break-out and not the published address. To change that, "
-    "route its traffic class through the headquarters on the site pair's Internet tab."
+    "route its traffic class through the headquarters under Internet access on the tab WAN."
 )
 # Address -> bytes down, bytes up and name.
 Talkers = Mapping[str, list[Any]]

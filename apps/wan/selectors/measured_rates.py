@@ -58,7 +58,7 @@ def rate_tracks(links: Sequence[LinkPast], steps: Steps, period: Period) -> Iter
                     int(since_s // period.step_s * period.step_s), int(until_s) + 1, period.step_s
                 ):
                     points[at_s] = min(mbps, points.get(at_s, mbps))
-            lines.append(Series(link.name, points))
+            lines.append(Series(link.name, points, link.colour))
         yield Track(f"wan.measured_{direction}", f"Measured {direction} capacity", "Mbit/s", lines)
 
 

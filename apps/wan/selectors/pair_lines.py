@@ -10,8 +10,9 @@ from django.db.models import QuerySet
 
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.events import AgentData, PairData, PairLink
-from apps.wan.models import SitePair
+from apps.wan.models import SitePair, WanLink
 from apps.wan.selectors import FRESH
+from apps.wan.selectors.link_badges import LOSS_RATIO
 from apps.wan.selectors.summaries import pair_summaries
 from nfvportal.portal.web.pages.durations import duration_text
 
@@ -124,11 +125,27 @@ class PairLine:
 
 
 def pair_lines(pairs: QuerySet[SitePair], now_s: float) -> list[PairLine]:
-    """Return the rows of some pairs, worst first. Five queries."""
+    """Return the rows of some pairs, worst first. Six queries."""
     summaries = pair_summaries(pairs)
     agents = {agent["device"]: agent for agent in summaries["agents"]}
-    lines = [PairLine(pair, _age(pair, agents, now_s), now_s) for pair in summaries["pairs"]]
+    fresh_after = datetime.fromtimestamp(now_s, UTC) - FRESH
+    losing = WanLink.objects.filter(latest__loss_ratio__gte=LOSS_RATIO, latest__at__gte=fresh_after)
+    lossy = set(losing.order_by().values_list("link__name", flat=True))
+    lines = [
+        PairLine(_with_losses(pair, lossy), _age(pair, agents, now_s), now_s) for pair in summaries["pairs"]
+    ]
     return sorted(lines, key=lambda line: line.rank)
+
+
+def _with_losses(pair: PairData, lossy: set[str]) -> PairData:
+    """Mark the links that lose packets although the gateways report them as up."""
+    marked = [link for link in pair["links"] if link["state"] == "up" and link["name"] in lossy]
+    for link in marked:
+        link["state"] = "lossy"
+    if marked and pair["state"] == "up":
+        message = f"Packet loss on {', '.join(link['name'] for link in marked)}."
+        pair.update({"state": "degraded", "message": message, "since_s": None})
+    return pair
 
 
 def _age(pair: PairData, agents: Mapping[str, AgentData], now_s: float) -> str:

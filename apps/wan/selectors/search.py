@@ -9,6 +9,7 @@ from django.db.models.functions import Length
 from apps.wan.models import TunnelEnd
 from apps.wan.models.lan import DhcpReservation, LanNetwork, PortForward
 from apps.wan.selectors import links_of_user
+from apps.wan.selectors.addresses import pair_url
 from apps.wan.selectors.lan_hosts import hosts_matching, hosts_of
 from nfvportal.common.inputs.notations import canonical_address, is_address, with_prefix_length
 from nfvportal.plugins import SearchHit
@@ -44,7 +45,7 @@ def search_networks(user: AnyUser, text: str, limit: int) -> list[SearchHit]:
     return [
         SearchHit(
             f"{row.name} at {row.gateway.site}",
-            f"/sites/{row.gateway.site_id}/#networks",
+            f"/sites/{row.gateway.site_id}/lan/",
             ", ".join(row.prefixes),
         )
         for row in rows[:limit]
@@ -62,12 +63,15 @@ def search_public_addresses(user: AnyUser, text: str, limit: int) -> list[Search
     ends = TunnelEnd.objects.filter(
         pattern, wan_link__in=links_of_user(user), device=F("wan_link__pair__gateway_b")
     )
+    branch, headquarters = "wan_link__pair__gateway_a__site", "wan_link__pair__gateway_b__site"
     rows = ends.values_list(
-        "endpoint", "wan_link__link__name", "wan_link__pair__name", "wan_link__pair__gateway_a__site__name"
+        "endpoint", "wan_link__link__name", "wan_link__pair__name", f"{branch}__name", branch, headquarters
     )
     return [
-        SearchHit(endpoint.rpartition(":")[0].strip("[]"), f"/wan/pairs/{pair}/", f"Site {site}, link {link}")
-        for endpoint, link, pair, site in rows[:limit]
+        SearchHit(
+            endpoint.rpartition(":")[0].strip("[]"), pair_url(user, pair, (a, b)), f"Site {site}, link {link}"
+        )
+        for endpoint, link, pair, site, a, b in rows[:limit]
     ]
 
 
@@ -78,7 +82,7 @@ def search_reservations(user: AnyUser, text: str, limit: int) -> list[SearchHit]
     return [
         SearchHit(
             str(row),
-            f"/sites/{row.gateway.site_id}/#dhcp",
+            f"/sites/{row.gateway.site_id}/lan/#reservations",
             f"At {row.gateway.site}, {row.address}, {row.mac}",
         )
         for row in within_sites(rows.select_related("gateway__site"), user, "gateway__site")[:limit]
@@ -91,7 +95,7 @@ def search_forwards(user: AnyUser, text: str, limit: int) -> list[SearchHit]:
     return [
         SearchHit(
             row.name,
-            f"/sites/{row.gateway.site_id}/#firewall",
+            f"/sites/{row.gateway.site_id}/security/#port-forwards",
             f"At {row.gateway.site}, ports {row.ports} to {row.target}",
         )
         for row in within_sites(rows.select_related("gateway__site"), user, "gateway__site")[:limit]

@@ -1,6 +1,7 @@
 """The tracks and marks that ``wan`` adds to a site's timeline. ``findings.py`` has its findings."""
 
 import math
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
@@ -53,6 +54,7 @@ def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[
     """Return the past of a site's gateways and links. Of a headquarters' links, those that failed most come first."""
     downtime = Downtime(user, period.since, period.until, site.pk)
     served = Downtime(user, period.since, period.until, site.pk, is_headquarters=True)
+    _colour([*downtime.links.values(), *served.links.values()])
     links = sorted(downtime.links.values(), key=lambda link: link.name)
     remote = sorted(served.links.values(), key=lambda link: (-len(link.failovers), link.name))
     remote = sorted(remote[: max(0, MAX_LINKS - len(links))], key=lambda link: link.name)
@@ -95,6 +97,14 @@ def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[
     return SiteHistory(tracks, [*marks, *failovers], findings)
 
 
+def _colour(links: Sequence[LinkPast]) -> None:
+    """Give each link the colour of its card: its position in its pair, in the order of ``WanLink``."""
+    counts: Counter[str] = Counter()
+    for link in sorted(links, key=lambda link: (link.is_removed, -link.capacity_bps, link.name)):
+        link.colour = counts[link.pair]
+        counts[link.pair] += 1
+
+
 def _link_tracks(site: Site, links: Sequence[LinkPast], period: Period) -> Iterator[Track]:
     rows = {link.number: _link_rows(link, period) for link in links}
 
@@ -107,6 +117,7 @@ def _link_tracks(site: Site, links: Sequence[LinkPast], period: Period) -> Itera
                     for at_s, row in rows[link.number].items()
                     if (value := value_of(link, row)) is not None
                 },
+                link.colour,
             )
             for link in links
         ]

@@ -21,7 +21,7 @@ KIND: Final = "wan.import_branches"
 CHECKPOINT_EVERY: Final = 25
 NEXT_STEPS: Final = (
     {"label": "Get enrolment commands", "url": "/devices/enrolment/"},
-    {"label": "Show site pairs", "url": "/wan/pairs/"},
+    {"label": "Show site pairs", "url": "/wan/"},
 )
 
 

@@ -2,14 +2,15 @@
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from django.db.models import Case, QuerySet, When
 from django.http import HttpRequest
+from django.shortcuts import get_object_or_404
 
 from apps.wan.selectors.lan import LanStatus, Status
 from nfvportal.plugins import Cell, SitePanel
-from nfvportal.portal.accounts.access import Role, has_role
+from nfvportal.portal.accounts.access import Role, has_role, within_sites
 from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.overview.site_tabs import FOCUS
 
@@ -26,6 +27,32 @@ def gateways_at(request: HttpRequest, site: Site) -> QuerySet[Device]:
     rows = site.devices.filter(roles__contains=["wan.gateway"], stands_by=None).defer("capabilities", "note")
     rows = rows.select_related("standby__device", "lan_settings__zone_policy", "lan_report")
     return rows.order_by(Case(When(name=focus_of(request), then=0), default=1), "name")[:MAX_GATEWAYS]
+
+
+def numbered_gateways(request: HttpRequest, site: Site) -> Iterator[dict[str, Any]]:
+    """Yield the context of a block for each gateway: ``suffix`` keeps its IDs unique, and ``of`` its headings."""
+    gateways = list(gateways_at(request, site))
+    for at, gateway in enumerate(gateways):
+        yield {
+            "gateway": gateway,
+            "suffix": f"-{at}" if at else "",
+            "of": f" of {gateway}" if gateways[1:] else "",
+        }
+
+
+def visible_gateway(request: HttpRequest, name: str) -> Device:
+    """Return a gateway that the user may see, or the one that it stands by for. Raises ``Http404``."""
+    devices = within_sites(Device.objects.filter(roles__contains=["wan.gateway"]), request.user, "site")
+    device: Device = get_object_or_404(devices, name=name)
+    return device.stands_by.gateway if hasattr(device, "stands_by") else device
+
+
+def gateway_focus(gateway: Device) -> str:
+    """Return the focus that puts a gateway first on its site's page; none if it is the only one."""
+    others = gateway.site.devices.filter(roles__contains=["wan.gateway"], stands_by=None).exclude(
+        pk=gateway.pk
+    )
+    return gateway.name if others.exists() else ""
 
 
 class GatewayPanels:

@@ -1,10 +1,11 @@
-"""The page with a gateway's diagnostic tools."""
+"""The checks and diagnostic tools of a site's gateways, on its tab Tools."""
 
+from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
 from django.http import Http404, HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404, redirect, render
+from django.shortcuts import get_object_or_404
 from django.views.decorators.http import require_http_methods
 
 from apps.wan.formats.tools import MAX_CAPTURE_S
@@ -12,41 +13,62 @@ from apps.wan.forms.suggested import BandwidthForm
 from apps.wan.forms.uplinks import end_at
 from apps.wan.models import WanLink
 from apps.wan.models.history import ToolRun, ToolState
+from apps.wan.selectors.diagnoses import gateway_runs
 from apps.wan.selectors.pair_lines import rate_text
 from apps.wan.selectors.tools import TOOLS, outcome_of, runs_of
 from apps.wan.services.tools import tool_start
+from apps.wan.views.gateway_panels import gateway_focus, numbered_gateways
+from apps.wan.views.pair_choice import CONTROLS_SCRIPT, pair_in_focus
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.plugins import SiteBlock
 from nfvportal.portal.accounts.access import Role, has_role, role_required, within_sites
 from nfvportal.portal.config.changes.pages import change_page
 from nfvportal.portal.interfaces.contract import StateConflictError
-from nfvportal.portal.inventory.models import Device, Link
+from nfvportal.portal.inventory.models import Device, Link, Site
+from nfvportal.portal.overview.site_page import site_response, tab_redirect
+from nfvportal.portal.overview.site_tabs import tab_url
 
 RUNS_SHOWN = 10
 BADGES = {ToolState.RUNNING: "running", ToolState.DONE: "up", ToolState.FAILED: "failed"}
 
 
+def checks(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
+    """Yield the latest troubleshooting checks on the gateways of the pair in focus, and their form."""
+    if pair := pair_in_focus(request, site):
+        context = {"pair": pair, "runs": gateway_runs(pair, request.user)}
+        yield SiteBlock("wan/site/checks.html", context, [CONTROLS_SCRIPT])
+
+
+def gateway_tools(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
+    """Yield the tools that the user may run on each gateway, and their latest runs."""
+    for context in numbered_gateways(request, site):
+        context |= _offered(request, context["gateway"])
+        yield SiteBlock("wan/site/tools.html", context, [CONTROLS_SCRIPT])
+
+
 @require_http_methods(["GET", "POST"])
 @role_required(Role.VIEWER, by_site=True)
 def tools(request: HttpRequest, name: str) -> HttpResponse:
-    """Offer the tools that the user may run, and show the latest runs. A POST starts one."""
-    gateways = within_sites(
-        Device.objects.filter(roles__contains=["wan.gateway"], stands_by=None), request.user, "site"
-    )
-    gateway, error = get_object_or_404(gateways, name=name), ""
+    """Start a tool with a POST, and lead to the runs."""
+    gateways = Device.objects.filter(roles__contains=["wan.gateway"], stands_by=None)
+    gateway = get_object_or_404(within_sites(gateways, request.user, "site"), name=name)
     if request.method == "POST":
         try:
             tool_start(gateway=gateway, **_posted(request), request=request)
-            return redirect("wan-tools", name)
         except (InvalidInputError, StateConflictError) as problem:
-            error = str(problem)
+            extra = {"posted_to": gateway, "posted": request.POST, "error": str(problem)}
+            return site_response(request, gateway.site, "tools", extra=extra, status=400)
+    focus = gateway_focus(gateway)
+    return tab_redirect(request, gateway.site_id, "tools", "gateway-tools", focus=focus)
+
+
+def _offered(request: HttpRequest, gateway: Device) -> dict[str, Any]:
     own = WanLink.objects.filter(pair__gateway_a=gateway).select_related("link__a", "link__b")
     tunnels = Link.objects.filter(wan__pair__gateway_b=gateway, tunnel_port__isnull=False)
     uplinks = {end_at(row.link, gateway.pk).name for row in own if row.link.tunnel_port}
     uplinks.update(tunnels.filter(b__device=gateway).order_by().values_list("b__name", flat=True).distinct())
-    shown = {
-        "gateway": gateway,
-        "error": error,
-        "posted": request.POST,
+    return {
+        "manual_page": "wan/troubleshoot.md",
         "uplinks": sorted(uplinks),
         "links": [row.link for row in own],
         "has_metered": any(row.link.monthly_gb for row in own),
@@ -60,7 +82,6 @@ def tools(request: HttpRequest, name: str) -> HttpResponse:
         "max_capture_s": MAX_CAPTURE_S,
         "runs": [_shown(run) for run in runs_of(request.user).filter(gateway=gateway)[:RUNS_SHOWN]],
     }
-    return render(request, "wan/tools.html", shown, status=400 if error else 200)
 
 
 @role_required(Role.ADMIN)
@@ -71,7 +92,7 @@ def bandwidth(request: HttpRequest, pk: int) -> HttpResponse:
     form = partial(
         BandwidthForm, link=link, download_bps=result["download_bps"], upload_bps=result["upload_bps"]
     )
-    return change_page(request, form, f"/wan/gateways/{run.gateway.name}/tools/")
+    return change_page(request, form, tab_url(run.gateway.site_id, "tools", "gateway-tools"))
 
 
 def _posted(request: HttpRequest) -> dict[str, Any]:

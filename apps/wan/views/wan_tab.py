@@ -1,4 +1,4 @@
-"""The uplinks and headquarters of a branch, on its tab WAN."""
+"""The tab WAN of a site: its uplinks and headquarters, and the details of one site pair."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -8,13 +8,18 @@ from django.utils.text import capfirst
 
 from apps.wan.engine.internet_policy import HEADQUARTERS
 from apps.wan.forms.uplinks import end_at
-from apps.wan.models import GatewayRouting, SitePair
-from apps.wan.selectors import link_data, wan_link_list
+from apps.wan.models import GatewayRouting, SitePair, WanLink
+from apps.wan.overview import link_summaries, site_links
 from apps.wan.selectors.link_badges import BADGES
 from apps.wan.specs.internet import effective_mode, uses_mode
+from apps.wan.views.failovers import failover_blocks
 from apps.wan.views.gateway_panels import GatewayPanels, gateway_panels
+from apps.wan.views.internet import internet_block
+from apps.wan.views.live_links import live_block
+from apps.wan.views.pair_choice import pair_in_focus
+from apps.wan.views.pair_settings import settings_block
 from nfvportal.common.inputs.values import format_rate
-from nfvportal.plugins import Cell, SitePanel
+from nfvportal.plugins import Cell, SiteBlock, SitePanel
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.overview.site_tabs import tab_url
 
@@ -24,17 +29,30 @@ def uplinks(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
     return gateway_panels(request, site, _uplinks, _headquarters)
 
 
+def pair_details(request: HttpRequest, site: Site) -> Iterator[SiteBlock | SitePanel]:
+    """Yield the blocks of the pair in focus; without one, the links of a headquarters that need attention most."""
+    if (pair := pair_in_focus(request, site)) is None:
+        section = site_links(site, request.user)
+        actions = [Cell(f"Show all {section.total:,}", section.url)] if section.total else []
+        yield SitePanel(
+            section.title, section.columns, section.rows, "No site pair ends here yet.", actions=actions
+        )
+        return
+    yield internet_block(request, pair)
+    yield live_block("wan/site/subnet_map.html", pair, manual_page="wan/concepts.md")
+    yield from failover_blocks(request, pair)
+    yield settings_block(request, pair)
+
+
 def _uplinks(own: GatewayPanels) -> SitePanel | None:
     gateway, can_edit = own.gateway, own.can_edit
     if not gateway.pairs_a.exists():
         return None
+    links = WanLink.objects.filter(pair__gateway_a=gateway)
+    states = {each.name: each.state for each in link_summaries(links)}
     base, rows = f"/wan/gateways/{gateway.name}/uplinks/", []
-    for row in (
-        wan_link_list()
-        .filter(pair__gateway_a=gateway)
-        .select_related("link__a", "link__b", "pair__gateway_b")
-    ):
-        link, (badge, label) = row.link, BADGES[link_data(row, {})["state"]]
+    for row in links.select_related("link__a", "link__b", "pair__gateway_b"):
+        link, (badge, label) = row.link, BADGES[states.get(row.link.name, "unknown")]
         texts = link.name, row.pair.gateway_b.name, link.provider, format_rate(link.capacity_bps)
         rows.append(
             [
@@ -73,7 +91,7 @@ def _headquarters(own: GatewayPanels) -> SitePanel | None:
         )
     has_fallback = any(pair.internet_fallback and uses_mode(pair, HEADQUARTERS) for pair in pairs)
     return SitePanel(
-        "Headquarters and Internet access",
+        "Headquarters",
         ("Gateway", "Role", "Rank", "Remote prefixes", "Internet access", "Site pair"),
         rows,
         note="Local fallback skips the headquarters' service chain." if has_fallback else "",

@@ -38,12 +38,6 @@ class Timeline:
     failed_apps: list[str]
     is_complete: bool
 
-    @property
-    def colours(self) -> list[list[int]]:
-        """The number of the colour of each line of ``as_json``, by track."""
-        drawn = ([each for each in track.series if each.points] for track in self.tracks)
-        return [[at if each.colour is None else each.colour for at, each in enumerate(own)] for own in drawn]
-
     def as_json(self) -> dict[str, Any]:
         """Return the shape of REST, which the page's charts also read."""
         period = self.period

@@ -1,5 +1,6 @@
 """The timeline on a site's page: all of it on the tab History, and the recent findings on the summary."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from ipaddress import ip_address
 from typing import Any, Final
@@ -8,7 +9,7 @@ from django.core.cache import cache
 from django.http import HttpRequest
 
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.plugins import SiteBlock
+from nfvportal.plugins import SiteBlock, Track
 from nfvportal.portal.accounts.access import AnyUser, role_of, sites_of
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.overview.site_blocks import PLOTLY_SCRIPT, PLOTLY_STYLE, is_refresh
@@ -16,6 +17,8 @@ from nfvportal.portal.overview.timeline import site_timeline
 from nfvportal.portal.web.pages.time_range import DEFAULT, period_of
 
 MAX_ADDRESSES: Final = 16
+COLOUR_COUNT: Final = 5
+DASHES: Final = ("solid", "dot", "dash")
 FINDINGS_SHOWN: Final = 5
 FINDINGS_KEPT_S: Final = 60
 
@@ -39,16 +42,25 @@ def timeline(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
     try:
         context["addresses"] = addresses_of(request.GET.getlist("address"))
         shown = site_timeline(site, request.user, period_of(request.GET), context["addresses"])
-        context |= {
-            "timeline": shown,
-            "period": shown.period,
-            "data": shown.as_json(),
-            "colours": shown.colours,
-        }
+        data = shown.as_json()
+        tracks = list(zip(data["tracks"], map(_legend, shown.tracks), strict=True))
+        context |= {"timeline": shown, "period": shown.period, "data": data, "tracks": tracks}
     except InvalidInputError as error:
         context["error"] = error
     scripts = (PLOTLY_SCRIPT, "js/overview/timeline_page.js")
     yield SiteBlock("overview/parts/timeline.html", context, scripts, ("css/timeline.css", PLOTLY_STYLE))
+
+
+def _legend(track: Track) -> list[tuple[str, int, str]]:
+    """Return name, colour and dash of each line that is drawn. Lines of one colour differ in their dashes."""
+    legend = []
+    used: Counter[int] = Counter()
+    for at, series in enumerate(track.series):
+        if series.points:
+            colour = (at if series.colour is None else series.colour) % COLOUR_COUNT
+            legend.append((series.name, colour, DASHES[(colour + used[colour]) % len(DASHES)]))
+            used[colour] += 1
+    return legend
 
 
 def recent_findings(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:

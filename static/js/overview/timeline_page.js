@@ -12,14 +12,13 @@ import { zoomInto } from "../time_range.js";
 
 const COLOURS = { info: "--ink-soft", warning: "--warn", down: "--bad" };
 const SYMBOLS = { info: "circle", warning: "triangle-up", down: "square" };
-const DASHES = ["solid", "dot", "dash"];
 
 /** Plotly reads tags and placeholders in its texts. @param {string} text */
 const plain = (text) => text.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;").replaceAll("%{", "% {");
 
-/** @param {Series} series @param {number} index @param {Track} track @param {string[]} times */
-function line({ name, values }, index, track, times) {
-  const color = token(`--series-${index % 5}`);
+/** @param {Series} series @param {Element} sample its entry in the legend @param {Track} track @param {string[]} times */
+function line({ name, values }, sample, track, times) {
+  const color = token(`--series-${sample.getAttribute("data-series")}`);
   // A point between two gaps has no line.
   const size = values.map((value, at) => (value !== null && (values[at - 1] ?? null) === null && (values[at + 1] ?? null) === null ? 5 : 0));
   return {
@@ -27,7 +26,7 @@ function line({ name, values }, index, track, times) {
     mode: size.includes(5) ? "lines+markers" : "lines",
     x: times,
     y: values,
-    line: { color, width: 1.5, dash: DASHES[index % DASHES.length] },
+    line: { color, width: 1.5, dash: sample.getAttribute("data-dash") },
     marker: { color, size, line: { width: 0 } },
     hovertemplate: `${plain(name)}: %{y:.4~g} ${plain(track.unit)}<extra></extra>`,
   };
@@ -70,7 +69,8 @@ function paint(timeline) {
       yaxis: { ...base.yaxis, automargin: false, nticks: 4, rangemode: "nonnegative", autorangeoptions: { include: [0] }, ...(track.limits && { range: track.limits }) },
       yaxis2: { overlaying: "y", visible: false, fixedrange: true, range: [0, 1] },
     };
-    const lines = track.series.map((series, index) => line(series, index, track, times));
+    const samples = document.querySelectorAll(".track")[at].querySelectorAll(".line-sample");
+    const lines = track.series.map((series, index) => line(series, samples[index], track, times));
     draw(holder, at ? lines : [...lines, flags(timeline.marks.filter((mark) => mark.at_s >= timeline.since_s))], layout, 0);
     zoomInto(holder);
   }

@@ -75,7 +75,7 @@ function showRiding(card, link) {
   card.ridingKey = key;
   const tags = link.subnets.map((subnet) =>
     make("li", { class: "tag", "data-subnet": subnet.index }, `Subnet ${subnet.index}`, make("span", { class: "number" }, subnet.prefix), subnet.isDefault ? "default" : null));
-  const nothing = ["up", "pausing"].includes(link.state) ? "No virtual subnets" : "Subnets rerouted";
+  const nothing = ["up", "pausing", "lossy"].includes(link.state) ? "No virtual subnets" : "Subnets rerouted";
   find(".subnets", card).replaceChildren(...(tags.length ? tags : [make("li", { class: "soft small" }, nothing)]));
   const shown = link.subflows.slice(0, SUBFLOWS_SHOWN).map((flow) =>
     make("li", null, make("span", { class: "number" }, `${flow.local} → ${flow.remote}`), flow.isSeparated ? make("span", { class: "soft" }, " (separated)") : null));
@@ -148,7 +148,7 @@ function update(card, link, nowS, streamStale) {
 /** Show all links. actions is null for viewers, and has no toggleFault without a lab. */
 export function showCards(holder, links, { nowS, streamStale, actions }) {
   if (!links.length) {
-    holder.replaceChildren(make("p", { class: "empty" }, "This site pair has no links. Add one under Settings."));
+    holder.replaceChildren(make("p", { class: "empty" }, "This site pair has no links. Add an uplink on the tab WAN."));
     return;
   }
   find(":scope > .empty", holder)?.remove();

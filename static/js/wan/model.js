@@ -7,27 +7,10 @@ const STALE_AFTER_S = 3;
 /** When a link's next measurement is overdue. It may be a fast sample or the summary of a minute. */
 export const staleAfterS = (row) => STALE_AFTER_S + 2 * Math.max(row.interval_s ?? 0, row.metering?.probe_interval_s ?? 0);
 const FAILOVER_LIMIT = 50;
+const LOSSY_RATIO = 0.02; // as in apps/wan/selectors/link_badges.py
+const LOSS_MEAN_S = 10; // one lost probe is several per cent of a fast sample
 
 const valueOr = (value, otherwise = null) => (value === undefined ? otherwise : value);
-
-/** A failover in the page's names. */
-export function failoverOf(row) {
-  return {
-    id: row.id,
-    link: row.link,
-    direction: valueOr(row.direction, ""),
-    detectedAtS: valueOr(row.detected_at_s),
-    detectionMs: valueOr(row.detection_ms),
-    actionMs: valueOr(row.action_ms),
-    transportMs: valueOr(row.transport_ms),
-    lostMs: valueOr(row.lost_ms),
-    stallMs: valueOr(row.stall_ms),
-    countedBy: row.counted_by,
-    isDrill: Boolean(row.is_test),
-    moves: row.moves ?? [],
-    restoredAtS: valueOr(row.restored_at_s),
-  };
-}
 
 export class WanModel {
   constructor(history) {
@@ -41,21 +24,18 @@ export class WanModel {
     this.agents = new Map();
     this.pair = null;
     this.epoch = null;
-    this.proxy = null;
-    this.internet = null;
-    this.classes = [];
-    this.hasDisjointPaths = false;
+    this.losses = new Map();
     this.drills = [];
   }
 
-  load(data, atS) {
+  load(data) {
     this.isLoaded = true;
     this.linkRows.clear();
     this.takeParts(data);
     this.takeMap(data.map);
     this.subflows = data.subflows ?? [];
     this.agents = new Map((data.agents ?? []).map((row) => [row.device, agentOf(row)]));
-    this.failovers = (data.failovers ?? []).map(failoverOf);
+    this.failovers = data.failovers ?? [];
     this.history.clear();
     this.takeGoodput(data);
   }
@@ -69,10 +49,6 @@ export class WanModel {
     if (data.pair) this.pair = data.pair;
     if (data.links) this.linkRows = new Map(data.links.map((row) => [row.name, { ...row, ...measurementOf(this.linkRows.get(row.name)) }]));
     if (data.virtual_subnets) this.subnetRows = data.virtual_subnets;
-    if (data.internet) this.internet = data.internet;
-    if (data.proxy) this.proxy = data.proxy;
-    if ("has_disjoint_paths" in data) this.hasDisjointPaths = data.has_disjoint_paths;
-    if (data.classes) this.classes = data.classes;
     if (data.drills) this.drills = data.drills;
   }
 
@@ -94,7 +70,7 @@ export class WanModel {
     this.takeMap(data.map);
     if (data.agent) this.agents.set(data.agent.device, agentOf(data.agent));
     if (data.subflows) this.subflows = data.subflows;
-    return data.failover ? this.mergeFailover(failoverOf(data.failover)) : null;
+    return data.failover ? this.mergeFailover(data.failover) : null;
   }
 
   mergeLink(row) {
@@ -103,7 +79,26 @@ export class WanModel {
 
   takeMeasurement(row, atS) {
     this.mergeLink(row);
+    this.takeLoss(this.linkRows.get(row.name));
     this.history.add(row.name, row.at_s ?? atS, row.goodput_bps, row.interval_s);
+  }
+
+  /** Keep the recent losses of a link since it came up. */
+  takeLoss(row) {
+    const recent = (this.losses.get(row.name) ?? []).filter(([atS]) => atS > row.at_s - LOSS_MEAN_S);
+    this.losses.set(row.name, row.state === "up" ? [...recent, [row.at_s, row.loss_ratio ?? 0]] : []);
+  }
+
+  /** A link that loses packets is shown as lossy, also while the gateways still use it. */
+  shownRow(row) {
+    const losses = this.losses.get(row.name) ?? [];
+    const lossRatio = losses.length ? losses.reduce((sum, [, ratio]) => sum + ratio, 0) / losses.length : row.loss_ratio;
+    if (row.state !== "up") return row;
+    return lossRatio >= LOSSY_RATIO ? { ...row, state: "lossy", since_s: null, loss_ratio: lossRatio } : row;
+  }
+
+  get shownRows() {
+    return [...this.linkRows.values()].map((row) => this.shownRow(row));
   }
 
   mergeFailover(failover) {
@@ -113,14 +108,17 @@ export class WanModel {
       return null;
     }
     this.failovers = [failover, ...this.failovers]
-      .sort((one, other) => other.detectedAtS - one.detectedAtS)
+      .sort((one, other) => other.detected_at_s - one.detected_at_s)
       .slice(0, FAILOVER_LIMIT);
     return failover;
   }
 
   /** The pair as its list shows it, with the links' newest measurements. */
   get pairNow() {
-    return { ...this.pair, links: [...this.linkRows.values()] };
+    const links = this.shownRows;
+    const lossy = links.filter((row) => row.state === "lossy").map((row) => row.name);
+    if (this.pair.state !== "up" || !lossy.length) return { ...this.pair, links };
+    return { ...this.pair, links, state: "degraded", since_s: null, message: `Packet loss on ${lossy.join(", ")}.` };
   }
 
   /** Which map is in force, and why. */
@@ -144,7 +142,7 @@ export class WanModel {
   /** Links with everything a card shows. */
   links(nowS) {
     const subnets = this.subnets;
-    return [...this.linkRows.values()].map((row) => ({
+    return this.shownRows.map((row) => ({
       name: row.name,
       provider: row.provider ?? "",
       state: row.state ?? "unknown",

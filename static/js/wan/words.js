@@ -2,7 +2,6 @@
 
 import { moment, span } from "../format.js";
 
-export const CLASS_LABELS = { voice: "Voice", interactive: "Interactive", bulk: "Bulk", backup: "Backup", other: "Other" };
 const CHIPS = { down: ["down", "down"], unknown: ["warning", "no failover"], degraded: ["degraded", "degraded"], up: ["up", "up"] };
 const LINK_LABELS = { pausing: "stalling", hold_down: "hold-down" };
 

@@ -71,8 +71,8 @@ def steady(bed, duration_s=STEADY_S):
 
 def history(bed):
     paths = {
-        "month_timeline": [f"/sites/{month_enter(bed)}/timeline/?range=30d"],
-        "headquarters_timeline": ["/sites/1/timeline/?range=30d"],
+        "month_timeline": [f"/sites/{month_enter(bed)}/history/?range=30d"],
+        "headquarters_timeline": ["/sites/1/history/?range=30d"],
         "host_search": [f"/search/?q={text}" for text in ("desk-7", "0200.0000.0107", f"{lan_of(1)}.137")],
     }
     detail = {"hosts": bed.count("wan_lanhost")}

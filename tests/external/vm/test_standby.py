@@ -61,7 +61,7 @@ def second_gateway(branch: Branch) -> Iterator[Namespace]:
 
 def test_each_gateway_takes_over_from_the_other(branch: Branch):
     def shown() -> dict[str, str]:
-        page = branch.admin.browser.request("GET", PAGE)[2].decode()
+        page = branch.admin.page(PAGE)
         return dict(re.findall(rf">({GATEWAY}2?)</a>\s+<span[^>]+>([^<]+)", page))
 
     def wait_carried_by(is_second: bool) -> None:
@@ -75,9 +75,7 @@ def test_each_gateway_takes_over_from_the_other(branch: Branch):
     with site_chain(branch), second_gateway(branch) as second:
         wait_for_value(shown, {GATEWAY: "active", SECOND: "standby"}, "the states of both gateways")
         wait_carried_by(is_second=False)
-        wait_for(
-            lambda: b">synchronised<" in branch.admin.browser.request("GET", PAGE)[2], "conntrackd works"
-        )
+        wait_for(lambda: ">synchronised<" in branch.admin.page(PAGE), "conntrackd works")
         wait_for_value(lambda: seen_as(branch.network.host, WEB), PUBLIC[0], "the first provider is in use")
         with session(Host(branch.network.host), Host(branch.network.internet), WEB) as ends:
             exchange(*ends)

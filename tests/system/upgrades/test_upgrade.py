@@ -206,14 +206,14 @@ def test_pages_show_the_stored_objects(upgraded):
         ("/mptcp/connections/{id}/", "mptcp_connection"),
         ("/mptcp/captures/{id}/", "mptcp_capture"),
         ("/automation/rules/{id}/", "automation_rule"),
-        ("/sites/{id}/", "inventory_site"),
+        *((f"/sites/{{id}}/{tab}", "inventory_site") for tab in ("", "wan/", "lan/", "traffic/", "history/")),
         ("/wan/pairs/{name}/", "wan_sitepair"),
         ("/slices/{name}/", "slices_slice"),
         ("/config/changes/{id}/", "config_changeset"),
         ("/wan/lan-hosts/{id}/", "wan_lanhost"),
     ):
         pages += [pattern.format(**row) for row in rows[table]]
-    assert {page: client.get(page).status_code for page in pages} == dict.fromkeys(pages, 200)
+    assert {page: client.get(page, follow=True).status_code for page in pages} == dict.fromkeys(pages, 200)
 
 
 @every_release

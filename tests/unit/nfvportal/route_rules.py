@@ -379,8 +379,7 @@ PAGES: dict[str, dict[str, Rule]] = {
         for form in LAN_FORMS
     },
     "/wan/pairs/": READ,
-    "/wan/pairs/{name}/": READ,
-    "/wan/pairs/{name}/troubleshoot/": READ,
+    **{f"/wan/pairs/{{name}}/{part}": {"GET": Rule(VIEWER, 302)} for part in ("", "troubleshoot/")},
     "/chains/": READ,
     "/chains/new/": {"GET": Rule(OPERATOR)},
     "/chains/catalogue/": READ,

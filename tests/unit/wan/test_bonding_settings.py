@@ -18,9 +18,11 @@ def test_a_new_branch_has_them_and_an_existing_pair_gets_hints(pair):
     form = admin.get("/wan/sites/add/").content.decode()
     assert all(re.search(rf'name="{name}"[^>]* checked', form) for name in BONDING_FIELDS)
     assert not any(getattr(pair, name) for name in BONDING_FIELDS)
-    assert "Spread flows lets UDP" in admin.get(f"/wan/pairs/{pair.name}/").content.decode()
+    assert "Spread flows lets UDP" in admin.get(f"/sites/{pair.gateway_a.site_id}/wan/").content.decode()
     SitePair.objects.update(**dict.fromkeys(BONDING_FIELDS, True))
-    assert "Get more from these links" not in admin.get(f"/wan/pairs/{pair.name}/").content.decode()
+    assert (
+        "Get more from these links" not in admin.get(f"/sites/{pair.gateway_a.site_id}/wan/").content.decode()
+    )
 
 
 def test_both_gateways_get_the_settings_and_the_thresholds(pair):

@@ -104,6 +104,8 @@ def test_site_restricted_users_find_only_their_own(pair):
     assert [hit.title for hit in overview.search_pairs(everyone, "B00", 9)] == ["b001-hq", "b002-hq"]
     assert [hit.title for hit in overview.search_pairs(limited, "b00", 9)] == ["b002-hq"]
     assert [hit.title for hit in overview.search_links(limited, "lte", 9)] == ["b002-lte"]
-    assert [hit.url for hit in overview.search_subnets(everyone, "10.1.2.", 9)] == ["/wan/pairs/branch-hq/"]
+    assert [hit.url for hit in overview.search_subnets(everyone, "10.1.2.", 9)] == [
+        f"/sites/{pair.gateway_a.site_id}/?focus=branch-hq"
+    ]
     assert overview.search_subnets(limited, "10.1.2.", 9) == []
     assert overview.site_links(Site.objects.get(name="b001"), limited).total == 0

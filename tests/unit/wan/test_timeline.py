@@ -34,7 +34,7 @@ def timeline(gateway):
     def ask(since_s=0, until_s=3000, site_id=gateway.device.site_id, **more):
         gateway.deliver()
         query = {"since": gateway.start_s + since_s, "until": gateway.start_s + until_s, **more}
-        assert client.get(f"/sites/{site_id}/timeline/", query).status_code == 200
+        assert client.get(f"/sites/{site_id}/history/", query).status_code == 200
         answer = client.get(f"/api/v1/inventory/sites/{site_id}/timeline/", query).json()
         assert not answer["failed_apps"]
         return answer
@@ -141,7 +141,7 @@ def test_a_new_rule_is_found_with_the_change_that_added_it(gateway, timeline):
     ["range=year", "since=soon", "since=9999999999", "since=1", "until=1e400", "address=x", "since=%00"],
 )
 def test_a_bad_range_is_named(pair, query):
-    client, path = session_client("viewer"), f"/sites/{pair.gateway_a.site_id}/timeline/?{query}"
+    client, path = session_client("viewer"), f"/sites/{pair.gateway_a.site_id}/history/?{query}"
     assert client.get(path).status_code == 400
     assert query.partition("=")[0] in client.get(f"/api/v1/inventory{path}").json()["detail"]
 

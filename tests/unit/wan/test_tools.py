@@ -53,8 +53,8 @@ def test_logs_and_captures_are_for_administrators(pair):
     run = start(admin, "capture", interface="lan0").json()
     ToolRun.objects.update(state="done", result={"packet_count": 0}, file=b"pcap")
     assert operator.get(PATH).json()["results"] == []
-    assert b"Download" not in operator.get("/wan/gateways/gw-a/tools/").content
-    assert b"Download" in admin.get("/wan/gateways/gw-a/tools/").content
+    assert b"Download" not in operator.get("/wan/gateways/gw-a/tools/", follow=True).content
+    assert b"Download" in admin.get("/wan/gateways/gw-a/tools/", follow=True).content
     assert operator.get(f"{PATH}{run['id']}/file/").status_code == 404
     assert admin.get(f"{PATH}{run['id']}/file/").content == b"pcap"
     assert AuditEntry.objects.filter(action__in=["wan.tool_capture", "wan.tool_download"]).count() == 2

@@ -66,8 +66,8 @@ def test_viewers_may_ask_about_their_own_sites(gateway):
     assert client.post(URL, body, content_type="application/json").status_code == 400
     browser = session_client("viewer")
     SiteLimit.objects.create(user=User.objects.get(username="session-viewer"), site=other)
-    assert browser.get(f"/sites/{gateway.site_id}/explain/").status_code == 404
-    assert "No device at this site" in browser.get(f"/sites/{other.pk}/explain/", FIELDS).text
+    assert browser.get(f"/sites/{gateway.site_id}/tools/").status_code == 404
+    assert "No device at this site" in browser.get(f"/sites/{other.pk}/tools/", FIELDS).text
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_later_steps_follow_one_that_depends(gateway):
 
 
 def test_the_page_shows_errors_and_keeps_a_device_s_text_as_text(gateway):
-    client, url = session_client("viewer"), f"/sites/{gateway.site_id}/explain/"
+    client, url = session_client("viewer"), f"/sites/{gateway.site_id}/tools/"
     assert url in client.get(f"/sites/{gateway.site_id}/").text
     assert "Destination port is required" in client.get(url, FIELDS | {"destination_port": ""}).text
     assert "valid IPv4 or IPv6 address" in client.get(url, FIELDS | {"source": "<b>"}).text

@@ -1,0 +1,25 @@
+"""The addresses of site pairs and gateways, which lead to the tabs of their sites. Alarms and REST name them."""
+
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404
+
+from apps.wan.selectors import pairs_of
+from apps.wan.selectors.addresses import shown_at
+from apps.wan.views.gateway_panels import gateway_focus, visible_gateway
+from nfvportal.portal.accounts.access import Role, role_required
+from nfvportal.portal.overview.site_page import tab_redirect
+
+
+@role_required(Role.VIEWER, by_site=True)
+def pair(request: HttpRequest, name: str, tab: str) -> HttpResponse:
+    """Lead to a tab of the branch, or of the headquarters if the user may see only that."""
+    ends = pairs_of(request.user).values_list("gateway_a__site", "gateway_b__site")
+    site_ids = get_object_or_404(ends, name=name)
+    return tab_redirect(request, shown_at(request.user, site_ids), tab, focus=name)
+
+
+@role_required(Role.VIEWER, by_site=True)
+def gateway(request: HttpRequest, name: str, tab: str, anchor: str) -> HttpResponse:
+    """Lead to a tab of a gateway's site."""
+    device = visible_gateway(request, name)
+    return tab_redirect(request, device.site_id, tab, anchor, focus=gateway_focus(device))
