@@ -26,7 +26,8 @@ PAGE_GOAL_S, SWEEP_GOAL_S, CHANGE_GOAL_S = 1.0, 5.0, 1.0
 PAGES = (
     "/wan/",
     "/wan/pairs/",
-    "/wan/pairs/{pair}/",
+    "/sites/2/",
+    "/sites/2/wan/",
     "/devices/",
     "/alarms/",
     "/api/v1/wan/site-pairs/",

@@ -1,7 +1,7 @@
 """A site's page: its state, and the parts of one tab."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from urllib.parse import urlencode
 
 from django.db.models import Q
@@ -28,6 +28,7 @@ from nfvportal.portal.overview.site_tabs import (
     tabs_of,
 )
 
+T = TypeVar("T")
 ALARMS_SHOWN: Final = 5
 
 
@@ -69,6 +70,10 @@ class _Content:
         self.blocks += blocks
         return True
 
+    def wish(self, name: str, default: T) -> T:
+        """Return a value for the whole page from the first block that has it in its context."""
+        return next((each.context[name] for each in self.blocks if name in each.context), default)
+
     def _block(self, panel: SitePanel) -> SiteBlock:
         name = slugify(panel.title) or "panel"
         if name in self._names:
@@ -104,16 +109,13 @@ def site_response(
         "address": tab_url(site.pk, name, focus=focus) if request.method == "POST" else "",
         "fragments": fragment_targets(site, tabs) if name == SUMMARY else {},
         "crumbs": [] if name == SUMMARY else [(str(site), site.get_absolute_url())],
-        "manual_page": next(
-            (each.context["manual_page"] for each in content.blocks if "manual_page" in each.context),
-            "devices.md",
-        ),
+        "manual_page": content.wish("manual_page", "sites.md"),
         "failed_apps": failed_apps,
         "blocks": content.html,
         "scripts": dict.fromkeys(path for each in content.blocks for path in each.scripts),
         "styles": dict.fromkeys(path for each in content.blocks for path in each.styles),
     }
-    return render(request, "overview/site.html", context, status=status)
+    return render(request, "overview/site.html", context, status=content.wish("status_code", status))
 
 
 def _state(site: Site, user: AnyUser) -> dict[str, Any]:

@@ -46,7 +46,7 @@ def timeline(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
         tracks = list(zip(data["tracks"], map(_legend, shown.tracks), strict=True))
         context |= {"timeline": shown, "period": shown.period, "data": data, "tracks": tracks}
     except InvalidInputError as error:
-        context["error"] = error
+        context |= {"error": error, "status_code": 400}
     scripts = (PLOTLY_SCRIPT, "js/overview/timeline_page.js")
     yield SiteBlock("overview/parts/timeline.html", context, scripts, ("css/timeline.css", PLOTLY_STYLE))
 

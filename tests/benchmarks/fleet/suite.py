@@ -21,8 +21,14 @@ STEADY_S = 300  # usage is summarised this often
 WITHIN_S = 300
 PAGES = (
     *("/", "/sites/", "/sites/1/", "/devices/", "/devices/1/", "/alarms/", "/events/", "/search/?q=b1"),
-    *("/wan/pairs/", "/wan/pairs/b1/", "/wan/report/", "/api/v1/wan/site-pairs/", "/metrics"),
+    *("/wan/pairs/", "/wan/report/", "/api/v1/wan/site-pairs/", "/metrics"),
     "/wan/lan-hosts/",
+    *(
+        f"/sites/{site}/{tab}/"
+        for site in (1, 2)
+        for tab in ("wan", "lan", "security", "traffic", "devices", "tools")
+    ),
+    "/sites/2/",
 )
 
 

@@ -1,6 +1,7 @@
-"""The WAN page on a real lab: fault, alarm, restore, staleness."""
+"""A branch's page on a real lab: fault, alarm, restore, staleness."""
 
 import os
+import re
 import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -13,6 +14,7 @@ from tests.bed.pages import WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
 from tests.support.waiting import wait_until
 
+PAIR = "/wan/pairs/branch-hq/"
 # Connections to the demo traffic's receiver, one after the other, for the time of a test; a reset ends them.
 TALK = """
 import socket
@@ -35,9 +37,9 @@ CHOOSE_DURING_AN_UPDATE = """select => {
 
 @pytest.fixture
 def wan_page(admin_page: Page, watched: WatchedPage, lab: LabClient) -> Page:
-    """The WAN page with all links up and carrying measurements."""
-    watched.open("/wan/")
-    expect(admin_page.locator("#verdict")).to_have_attribute("data-state", "up")
+    """The branch's summary with all links up and carrying measurements."""
+    watched.open(PAIR)
+    expect(admin_page.locator("#pair-verdict")).to_have_attribute("data-state", "up")
     return admin_page
 
 
@@ -46,7 +48,13 @@ def card(page: Page, link: str) -> Locator:
 
 
 def rows(page: Page, link: str) -> Locator:
-    return page.locator(f'#failovers tr[data-failover-of="{link}"]')
+    return page.locator("#failover-rows tr").filter(has=page.locator('[data-label="Link"]', has_text=link))
+
+
+def open_tab(page: Page, title: str) -> None:
+    page.get_by_role("navigation", name="Site", exact=True).get_by_role("link", name=title).click()
+    expect(page).to_have_title(re.compile(f"^{title}"))
+    page.wait_for_load_state()
 
 
 def test_cards_show_what_an_operator_needs(wan_page: Page) -> None:
@@ -59,7 +67,7 @@ def test_cards_show_what_an_operator_needs(wan_page: Page) -> None:
     wan_page.wait_for_timeout(
         4000
     )  # longer than the snapshot is fresh: from now on only measurements keep it so
-    expect(wan_page.locator("#verdict")).to_have_attribute("data-state", "up")
+    expect(wan_page.locator("#pair-verdict")).to_have_attribute("data-state", "up")
 
 
 def test_throughput_never_exceeds_the_bandwidth(wan_page: Page) -> None:
@@ -74,11 +82,26 @@ def test_throughput_never_exceeds_the_bandwidth(wan_page: Page) -> None:
     assert shown == [4e6, 10e6, None]
 
 
+def test_a_card_is_lossy_while_its_link_loses_packets(wan_page: Page) -> None:
+    states = wan_page.evaluate("""async () => {
+        const source = document.querySelector('script[src*="pair_page"]').src;
+        const { WanModel } = await import(new URL("model.js", source));
+        const model = new WanModel({ add() {} });
+        model.takeParts({ pair: { state: "up" }, links: ["once", "always"].map((name) => ({ name, state: "up" })) });
+        for (let at_s = 1; at_s < 9; at_s++) {
+            const rows = [{ name: "once", loss_ratio: at_s === 8 ? 0.04 : 0 }, { name: "always", loss_ratio: 0.04 }];
+            model.apply("telemetry", rows.map((row) => ({ ...row, at_s })), at_s);
+        }
+        return [model.pairNow.state, ...model.links(8).map((link) => link.state)];
+    }""")
+    assert states == ["degraded", "up", "lossy"]
+
+
 def test_keyboard_only_fault_and_restore(browser: Browser, portal: WholePortal, lab: LabClient) -> None:
     with watched_page(browser, portal.url) as watched:
         page = watched.page
         log_in_by_keyboard(watched, portal.password)
-        expect(page.locator("#verdict")).to_have_attribute("data-state", "up")
+        expect(page.locator("#pair-verdict")).to_have_attribute("data-state", "up")
         page.keyboard.press("1")
         expect(card(page, "fiber")).to_be_focused()
         press_until_focused(page, page.get_by_role("button", name="Black-hole fiber"))
@@ -92,35 +115,37 @@ def test_keyboard_only_fault_and_restore(browser: Browser, portal: WholePortal, 
 
 
 def log_in_by_keyboard(watched: WatchedPage, password: str) -> None:
-    watched.open("/login/?next=/wan/")
+    watched.open(f"/login/?next={PAIR}")
     page = watched.page
     press_until_focused(page, page.get_by_label("Username"))
     page.keyboard.type("admin")
     page.keyboard.press("Tab")
     page.keyboard.type(password)
     page.keyboard.press("Enter")
-    page.wait_for_url("**/wan/")
+    page.wait_for_url("**/sites/**")
 
 
 def test_link_that_stays_down_is_an_alarm_and_a_failover_alone_is_none(
     wan_page: Page, lab: LabClient
 ) -> None:
-    alarm = wan_page.locator(".alarm").filter(has_text="dsl")
+    alarm = wan_page.locator(".problem").filter(has_text="dsl")
     lab.fault("dsl", "blackhole")
     expect(card(wan_page, "dsl")).to_have_attribute("data-state", "down")
     expect(alarm).to_have_count(0)
-    expect(alarm).to_contain_text("Link down: dsl")
+    expect(alarm).to_contain_text("dsl is down")
     lab.clear("dsl")
-    expect(alarm).to_contain_text("currently clear")
+    expect(card(wan_page, "dsl")).to_have_attribute("data-state", "up")
 
 
 def test_failover_table_has_the_parts(wan_page: Page, lab: LabClient) -> None:
+    open_tab(wan_page, "WAN")
     before = rows(wan_page, "fiber").count()
     lab.fault("fiber", "blackhole")
     expect(rows(wan_page, "fiber")).to_have_count(before + 1)
     row = rows(wan_page, "fiber").first
     expect(row.locator("td.figure").nth(0)).to_contain_text("ms")
     expect(row.locator("td.figure").nth(3)).to_contain_text("ms")
+    wan_page.go_back()
     expect(wan_page.locator("#latest")).to_contain_text("fiber at")
     wan_page.get_by_role("link", name="Last failover").click()
     expect(wan_page.locator("#failover-chart svg.main-svg").first).to_be_visible()
@@ -171,13 +196,13 @@ def test_hung_agent_is_marked_and_comes_back(wan_page: Page, lab: LabClient) -> 
     finally:
         lab.exec("gw-a", ["kill", "-CONT", pid])
     expect(card(wan_page, "fiber")).to_have_attribute("data-fresh", "live")
-    expect(wan_page.locator("#verdict")).to_have_attribute("data-state", "up")
+    expect(wan_page.locator("#pair-verdict")).to_have_attribute("data-state", "up")
 
 
 def test_list_shows_what_is_wrong_first_and_is_filtered_by_typing(
     wan_page: Page, watched: WatchedPage, lab: LabClient
 ) -> None:
-    wan_page.get_by_role("link", name="All site pairs").click()
+    watched.open("/wan/")
     row = wan_page.locator('#pairs [data-pair="branch-hq"]')
     expect(row).to_have_attribute("data-state", "up")
     expect(row.locator(".link-marks")).to_contain_text("Mbit/s")
@@ -197,8 +222,8 @@ def test_list_shows_what_is_wrong_first_and_is_filtered_by_typing(
 
 
 def test_hosts_without_multipath_tcp_use_all_links_by_one_switch(wan_page: Page, lab: LabClient) -> None:
-    wan_page.get_by_role("tab", name="Settings").click()
-    words = wan_page.locator("#proxy-words")
+    open_tab(wan_page, "WAN")
+    words = wan_page.locator("#proxy-state")
     expect(words).to_contain_text("one link at a time")
     wan_page.get_by_role("button", name="Enable TCP proxy").click()
     expect(words).to_contain_text("0 active connections")
@@ -211,23 +236,23 @@ def test_hosts_without_multipath_tcp_use_all_links_by_one_switch(wan_page: Page,
 
 
 def test_an_application_gets_its_own_queue_by_one_switch_and_shows_where_it_rides(wan_page: Page) -> None:
-    wan_page.get_by_role("tab", name="QoS").click()
+    open_tab(wan_page, "Traffic")
     calls = wan_page.locator("#classes tr", has_text="Voice")
-    expect(calls.locator("td").nth(1)).to_have_text("–")
+    expect(calls.locator("td").first).to_have_text("–")
     calls.get_by_role("button", name="Enable: Voice").click()
-    expect(calls.locator("td").nth(1)).to_contain_text("kbit/s")
-    expect(wan_page.locator("#classes-head th").nth(1)).to_contain_text("Subnet 1")
+    expect(calls.locator("td").first).to_contain_text("kbit/s")
+    expect(wan_page.locator("#qos-notes")).to_contain_text("Subnet 1 uses fiber")
     with wan_page.expect_request(lambda request: request.method == "PATCH") as saved:
         calls.get_by_role("combobox").evaluate(CHOOSE_DURING_AN_UPDATE)
     assert saved.value.post_data_json == {"call_copies": "always"}
     if os.geteuid() == 0:  # in the lab of others nobody may change packets
         expect(calls.locator("td.figure", has_text="kbit/s")).to_have_count(2)
     calls.get_by_role("button", name="Disable: Voice").click()
-    expect(calls.locator("td").nth(1)).to_have_text("–")
+    expect(calls.locator("td").first).to_have_text("–")
 
 
 def test_a_drill_is_begun_and_called_off_by_keyboard(wan_page: Page) -> None:
-    wan_page.get_by_role("tab", name="Failovers").click()
+    open_tab(wan_page, "WAN")
     wan_page.get_by_label("Link", exact=True).select_option("lte")
     wan_page.get_by_label("Duration (s)").fill("600")
     wan_page.keyboard.press("Enter")
@@ -235,7 +260,7 @@ def test_a_drill_is_begun_and_called_off_by_keyboard(wan_page: Page) -> None:
     wan_page.get_by_role("button", name="Cancel test").press("Enter")
     expect(wan_page.locator("#tests")).to_contain_text("stopped by")
     expect(wan_page.get_by_label("Link", exact=True)).to_be_focused()
-    expect(card(wan_page, "lte")).not_to_have_attribute("data-state", "down")
+    expect(rows(wan_page, "lte").first).not_to_contain_text("not yet")
 
 
 def test_link_is_drained_and_returned_to_service(wan_page: Page) -> None:
@@ -243,14 +268,14 @@ def test_link_is_drained_and_returned_to_service(wan_page: Page) -> None:
     lte.get_by_role("button", name="Drain lte").click()
     expect(lte.locator(".drain")).to_contain_text("Maintenance")
     expect(lte.locator("[data-subnet]")).to_have_count(0)
-    expect(wan_page.locator("#verdict")).to_contain_text("lte is drained")
+    expect(wan_page.locator("#pair-verdict")).to_contain_text("lte is drained")
     lte.get_by_role("button", name="Undrain lte").click()
     expect(lte.locator(".drain")).to_be_hidden()
     expect(lte.locator("[data-subnet]")).to_have_count(1)
 
 
-def test_disjoint_paths_are_switched_on_the_settings_tab(wan_page: Page, lab: LabClient) -> None:
-    wan_page.get_by_role("tab", name="Settings").click()
+def test_disjoint_paths_are_switched_on_the_tab_wan(wan_page: Page, lab: LabClient) -> None:
+    open_tab(wan_page, "WAN")
     wan_page.get_by_role("button", name="Enable disjoint paths").click()
     expect(wan_page.locator("#disjoint-state")).to_contain_text("Enabled")
     wait_until(lambda: "detours" in lab.exec("gw-b", ["nft", "list", "maps"])["stdout"], "the hub separates")

@@ -1,4 +1,4 @@
-"""The Troubleshoot page, from the button to the agents of a real lab and back."""
+"""The checks on the tab Tools, from the button to the agents of a real lab and back."""
 
 from playwright.sync_api import Page, expect
 
@@ -13,17 +13,18 @@ FIREWALL = "table ip own { chain pass { type filter hook forward priority 0; tcp
 def test_checks_run_on_both_gateways(admin_page: Page, watched: WatchedPage, portal: WholePortal) -> None:
     lab, page = portal.lab(), admin_page
     watched.open("/wan/pairs/branch-hq/")
-    expect(page.locator("#verdict")).to_have_attribute("data-state", "up")
-    page.get_by_role("link", name="Troubleshoot", exact=True).click()
+    expect(page.locator("#pair-verdict")).to_have_attribute("data-state", "up")
+    page.get_by_role("main").get_by_role("link", name="Tools", exact=True).click()
+    page.wait_for_url("**/tools/*")
     expect(page.locator("#live-status .state")).to_have_text("live")
     assert lab.exec("gw-a", ["nft", FIREWALL])["exit_code"] == 0
     try:
         page.get_by_label("Host to ping").fill("10.2.0.10")
         page.get_by_role("button", name="Run checks").click()
-        expect(page.locator('[data-run="finished"]')).to_have_count(2)
+        expect(page.locator('#checks [data-run="finished"]')).to_have_count(2)
     finally:
         lab.exec("gw-a", ["nft", "delete table ip own"])
-    branch, headquarters = page.locator("[data-run]").all()
+    branch, headquarters = page.locator("#checks [data-run]").all()
     expect(branch).to_contain_text("chain pass (table ip own) may drop some")
     expect(branch).to_contain_text("pings from 10.1.1.1, RTT")
     expect(headquarters).to_contain_text("No forward chain drops")

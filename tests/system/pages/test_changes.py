@@ -64,7 +64,7 @@ def add_rule(page, service):
 
 
 def test_rules_survive_an_expired_session_and_another_users_edit(page):
-    click(page, "Firewall", "Add rules")
+    click(page, "Security", "Add rules")
     other = page.context.new_page()
     other.goto(page.url)
     add_rule(page, "tcp:23")
@@ -83,13 +83,14 @@ def test_rules_survive_an_expired_session_and_another_users_edit(page):
     expect(other.locator(".field-error")).to_contain_text("their changes and yours")
     click(other, "Save", "Confirm")
     expect(other.get_by_role("link", name="View or revert this change")).to_be_in_viewport()
-    expect(other.locator("#firewall [data-label=Services]")).to_have_text(
+    expect(other.locator("[id^=zone-policy] [data-label=Services]")).to_have_text(
         ["tcp:80 tcp:443", "tcp:23", "tcp:25"]
     )
 
 
 def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page):
     page.goto("/wan/pairs/lyon/#settings")
+    page.wait_for_url("**/wan/?focus=lyon#settings")
     click(page, "Edit site pair")
     other = page.context.new_page()
     other.goto(page.url)
@@ -101,8 +102,8 @@ def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page):
     row.get_by_label("At most").fill("150")
     assert_all_looks(page, "a site pair")
     click(page, "Save")
-    expect(page.locator("#wan")).to_contain_text("SSH from providers is dropped")
-    click(page, "Changes", "All changes of this site")
+    expect(page.locator("#settings")).to_contain_text(re.compile(r"SSH from providers\s*Dropped"))
+    click(page, "History", "All changes of this site")
     expect(page.locator("tbody tr").first.locator("ins, del")).to_have_text(["voice=150ms"])
     assert_all_looks(page, "the changes")
     page.get_by_label("To", exact=True).fill("2020-01-01T00:00")
@@ -111,7 +112,7 @@ def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page):
 
 
 def test_a_network_is_deleted_after_a_confirmation_and_restored(page, site):
-    click(page, "Networks", "Add network")
+    click(page, "LAN", "Add network")
     for label, text in (("Name", "guests"), ("Interface", "lan9"), ("Gateway address", "10.71.20.1")):
         page.get_by_label(label, exact=True).fill(text)
     click(page, "Save")
@@ -122,7 +123,7 @@ def test_a_network_is_deleted_after_a_confirmation_and_restored(page, site):
     click(page, "Delete")
     expect(page.locator("#networks")).not_to_contain_text("guests")
     click(page, "View or revert this change", "Revert", "Revert")
-    page.goto(site)
+    page.goto(f"{site}#networks")
     expect(page.locator("#networks")).to_contain_text("10.71.20.1/24")
 
 
@@ -131,21 +132,23 @@ def test_an_uplink_is_added_and_the_gateway_replaced(page, site):
     page.get_by_label("Port", exact=True).fill("wan2")
     page.get_by_label("Bandwidth (Mbit/s)", exact=True).fill("100")
     click(page, "Add uplink")
-    expect(page.locator("#wan").get_by_role("row", name="lyon-wan2")).to_contain_text("100 Mbit/s")
-    click(page, "Replace")
+    expect(page.locator("#uplinks").get_by_role("row", name="lyon-wan2")).to_contain_text("100 Mbit/s")
+    click(page, "Devices", "Replace")
     page.get_by_label("New port for wan1").fill("enp1s0")
     page.get_by_label("New port for lan0").fill("enp3s0")
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     click(page, "Replace", "Confirm", "Copy")
     expect(page.get_by_role("button", name="Copied")).to_be_visible()
     assert "/join/" in page.evaluate("navigator.clipboard.readText()")
-    page.goto(site)
-    expect(page.locator("#wan")).to_contain_text("enp1s0")
+    page.goto(f"{site}#wan")
+    expect(page.locator("#uplinks")).to_contain_text("enp1s0")
+    click(page, "LAN")
     expect(page.locator("#networks")).to_contain_text("enp3s0")
 
 
 def test_many_sites_are_changed_at_once(page):
-    click(page, "All sites", "Change many sites")
+    page.goto("/sites/")
+    click(page, "Change many sites")
     page.get_by_label("Settings").select_option(label="LAN settings: DNS")
     for name in ("lyon", "nice"):
         page.get_by_label(name).check()

@@ -58,7 +58,7 @@ def test_an_outage_is_acknowledged_by_keyboard(watched: WatchedPage, scene: Whol
     assert_all_looks(page, "/search/")
     page.keyboard.press("ArrowDown")
     page.keyboard.press("Enter")
-    expect(page.get_by_role("tabpanel", name="Links").get_by_role("rowheader")).to_have_text(["nice-lte"])
+    expect(page.locator("#links").get_by_role("rowheader")).to_have_text(["nice-lte"])
 
 
 def test_a_large_map_keeps_problems_on_top_and_zooms(watched: WatchedPage, scene: WholePortal) -> None:

@@ -23,7 +23,6 @@ PAGES = {
     "/alarms/silences/": "Maintenance windows",
     "/audit/": "Audit log",
     "/wan/report/": "WAN report",
-    "/wan/gateways/gw-a/": "Gateways of Branch office",
     "/mptcp/upload/": "Upload a capture",
     "/mptcp/accuracy/": "Accuracy",
     "/slices/": "Slices",
@@ -61,7 +60,8 @@ def test_unknown_address_says_so(admin_page: Page, watched: WatchedPage) -> None
 
 
 def test_viewer_sees_no_control(watched: WatchedPage) -> None:
-    watched.log_in("vera", USER_PASSWORD, then="/wan/")
+    watched.log_in("vera", USER_PASSWORD, then=None)
+    watched.open("/wan/pairs/branch-hq/")
     expect(watched.page.locator("[data-link]").first).to_be_visible()
     expect(watched.page.locator("[data-fault], .alarm button")).to_have_count(0)
     watched.expected.append("status of 403")

@@ -1,4 +1,4 @@
-"""The Internet tab of a site pair."""
+"""Internet access on a branch's tab WAN."""
 
 from playwright.sync_api import Page, expect
 
@@ -27,10 +27,8 @@ def test_policy_is_saved_and_providers_appear(admin_page: Page, portal: WholePor
     page = admin_page
     portal.manage("shell", "--command", SETUP)
     try:
-        page.goto(f"{portal.url.rstrip('/')}/wan/pairs/")
-        page.locator("tbody a[href^='/wan/pairs/']").first.click()
-        page.get_by_role("tab", name="Internet").click()
-        expect(page.locator("#internet-summary")).to_contain_text("Unmanaged")
+        page.goto("/wan/pairs/branch-hq/#internet")
+        expect(page.locator("#internet-notes")).to_contain_text("Unmanaged")
         page.get_by_role("link", name="Edit Internet access").click()
         page.get_by_label("Internet access", exact=True).select_option("local")
         page.get_by_label("Class", exact=True).first.select_option("backup")
@@ -38,7 +36,7 @@ def test_policy_is_saved_and_providers_appear(admin_page: Page, portal: WholePor
         page.get_by_label("Health check targets").fill("192.0.2.6, 192.0.2.7")
         page.get_by_role("button", name="Save").click()
         page.get_by_role("button", name="Confirm").click()
-        expect(page.locator("#internet-summary")).to_contain_text("Backup traffic: off.")
+        expect(page.locator("#internet-notes")).to_contain_text("Backup traffic: off.")
         expect(page.locator("#providers tr", has_text="fiber")).to_contain_text(
             "No reply from 192.0.2.6, 192.0.2.7"
         )

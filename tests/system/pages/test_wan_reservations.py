@@ -1,4 +1,4 @@
-"""Reservations on the QoS tab of a site pair."""
+"""Reservations on a branch's tab Traffic."""
 
 from playwright.sync_api import Page, expect
 
@@ -16,9 +16,8 @@ RESTORE = "from apps.wan.models import Reservation; Reservation.objects.all().de
 
 def test_a_degraded_reservation_appears_without_a_reload(admin_page: Page, portal: WholePortal) -> None:
     page = admin_page
-    page.goto(f"{portal.url.rstrip('/')}/wan/pairs/branch-hq/")
-    page.get_by_role("tab", name="QoS").click()
-    expect(page.locator("#reservations-note")).to_contain_text("No bandwidth is reserved")
+    page.goto("/wan/pairs/branch-hq/#qos")
+    expect(page.locator("#reservations")).to_contain_text("No bandwidth is reserved")
     try:
         portal.manage("shell", "--command", SETUP)
         expect(page.locator("#reservations tr", has_text="video")).to_contain_text("degraded")

@@ -169,7 +169,7 @@ def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(adm
     (neighbour,) = parse_settings(spec("b1-gw")).bgp.neighbours
     assert (neighbour.password, neighbour.accepted) == ("md5 phrase", {LAN})
     for address in (f"{path}?neighbour={row.pk}", "/api/v1/wan/bgp-neighbours/?gateway=b1-gw"):
-        assert b"outside the allowed prefixes" in (content := admin.get(address).content)
+        assert b"outside the allowed prefixes" in (content := admin.get(address, follow=True).content)
         assert b"md5 phrase" not in content
     assert (
         b"has host bits set"
@@ -181,4 +181,4 @@ def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(adm
     admin.post(f"{path}change/", form | {"action": "delete"})
     assert first_pair("hq-gw").lan_prefixes == ()
     admin.post("/wan/gateways/hq-gw/routing/change/", {"action": "settings", "connects_branches": "on"})
-    assert b"10.100.2.128/25" in admin.get(path).content
+    assert b"10.100.2.128/25" in admin.get(path, follow=True).content

@@ -155,9 +155,13 @@ def test_an_address_overlap_is_an_alarm_while_all_links_are_up() -> None:
     assert _lasting() == {}
 
 
+def _wan_tab() -> str:
+    return f"/sites/{SitePair.objects.get().gateway_a.site_id}/wan/"
+
+
 def test_the_settings_name_a_forward_chain_that_proxied_connections_skip(operator: Client) -> None:
     report("gw-a", health={"findings": [{**DROP, "check": "proxy", "status": "warning"}]})
-    assert "gw-a: &lt;b&gt; drops." in operator.get(f"/sites/{pair.gateway_a.site_id}/wan/").content.decode()
+    assert "gw-a: &lt;b&gt; drops." in operator.get(_wan_tab()).content.decode()
     assert _lasting() == {}
     error = {
         "applied_ok": False,
@@ -166,10 +170,7 @@ def test_the_settings_name_a_forward_chain_that_proxied_connections_skip(operato
     DesiredState.objects.update_or_create(
         device=Device.objects.get(name="gw-b"), role="wan.gateway", defaults=error
     )
-    assert (
-        "gw-b: The TCP proxy is inactive: why."
-        in operator.get(f"/sites/{pair.gateway_a.site_id}/wan/").content.decode()
-    )
+    assert "gw-b: The TCP proxy is inactive: why." in operator.get(_wan_tab()).content.decode()
     SitePair.objects.update(has_tcp_proxy=True)
     _say("up")
     assert message("wan.proxy_off") == "gw-b: The TCP proxy is inactive: why."

@@ -113,6 +113,7 @@ def test_the_queries_of_a_headquarters_do_not_grow_with_its_branches(
     viewer: Client, pair: SitePair, tab: str
 ) -> None:
     pairs_make(8)
+    Device.objects.filter(name="hq-gw").update(roles=["wan.gateway"])
     url = tab_url(SitePair.objects.get(name="b001-hq").gateway_b.site_id, tab, focus="b001-hq")
     with CaptureQueriesContext(connection) as many:
         assert "failed to report" not in _page(viewer, url)
@@ -124,6 +125,7 @@ def test_the_queries_of_a_headquarters_do_not_grow_with_its_branches(
 
 def test_a_headquarters_offers_its_pairs(viewer: Client, pair: SitePair) -> None:
     pairs_make(8)
+    Device.objects.filter(name="hq-gw").update(roles=["wan.gateway"])
     site_id = SitePair.objects.get(name="b001-hq").gateway_b.site_id
     page = _page(viewer, tab_url(site_id, "wan", focus="nowhere"))
     assert all(text in page for text in ("no site pair nowhere", "<option>b002-hq</option>", "WAN links"))
