@@ -159,12 +159,11 @@ def _changes(
 
 def _pages(operator: Operator) -> dict[str, float]:
     """Return path -> seconds to the last byte, the second time a page is asked for."""
-    pair = operator.rows("wan/site-pairs/")[0]["name"]
     took_s = {}
     for page in PAGES:
         for _ in range(2):
             began_s = time.monotonic()
-            status, _, _ = operator.browser.request("GET", page.format(pair=pair))
+            status, _, _ = operator.browser.request("GET", page)
             took_s[page] = round(time.monotonic() - began_s, 3)
             assert status == 200, (page, status)
     with operator.browser.live() as stream:

@@ -59,7 +59,7 @@ def _forwarding_message(gateway: Device, found: Sequence[Mapping[str, Any]]) -> 
     cause = causes.pop() if len(causes) == 1 else "A firewall drops the hosts' connections."
     message = f"{gateway.name}: {cause} Add these rules, also to the saved configuration: {commands}"
     if len(message) > MAX_MESSAGE_LENGTH:
-        return f"{gateway.name}: {cause} Run the checks on the Troubleshoot page to list all rules to add."
+        return f"{gateway.name}: {cause} Run the checks on the site's Tools tab to list all rules to add."
     return message
 
 

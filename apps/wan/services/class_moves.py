@@ -21,7 +21,9 @@ def class_move(*, link: WanLink, name: str, actor: str) -> tuple[list[str], list
     """
     pair, target = SitePair.objects.select_for_update().get(pk=link.pair_id), link.link.name
     if not pair.traffic_classes or name not in (*pair.traffic_classes, OTHER):
-        raise StateConflictError(f"the class {name} is not enabled on {pair.name}; see its QoS tab")
+        raise StateConflictError(
+            f"the class {name} is not enabled on {pair.name}; see the site's Traffic tab"
+        )
     if not is_in_service(link):
         raise StateConflictError(f"{target} is {'drained' if link.drain else 'not up'}")
     if shortfall := pair.shortfalls.get(f"{name}={target}"):

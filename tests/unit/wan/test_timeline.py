@@ -141,8 +141,8 @@ def test_a_new_rule_is_found_with_the_change_that_added_it(gateway, timeline):
     ["range=year", "since=soon", "since=9999999999", "since=1", "until=1e400", "address=x", "since=%00"],
 )
 def test_a_bad_range_is_named(pair, query):
-    client, path = session_client("viewer"), f"/sites/{pair.gateway_a.site_id}/history/?{query}"
-    assert client.get(path).status_code == 400
+    client, path = session_client("viewer"), f"/sites/{pair.gateway_a.site_id}/timeline/?{query}"
+    assert client.get(path, follow=True).status_code == 400
     assert query.partition("=")[0] in client.get(f"/api/v1/inventory{path}").json()["detail"]
 
 

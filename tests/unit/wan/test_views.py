@@ -120,7 +120,7 @@ def test_the_queries_of_a_headquarters_do_not_grow_with_its_branches(
     SitePair.objects.filter(name__in=[f"b00{number}-hq" for number in range(3, 9)]).delete()
     with CaptureQueriesContext(connection) as few:
         _page(viewer, url)
-    assert len(many) <= len(few)
+    assert len(many) <= len(few) + 1, "only the first request takes a lease"
 
 
 def test_a_headquarters_offers_its_pairs(viewer: Client, pair: SitePair) -> None:

@@ -197,7 +197,7 @@ class DiagnosticsPart(Part):
             results.append(Result("mtu", "ok", message))
         if seen.path[0] in cut_off and results[0].status != "failed":
             message = f"{seen.path[0]} is up, but its provider does not reach the Internet."
-            fix = "Check the modem, the provider, and the health check targets on the Internet tab."
+            fix = "Check the modem, the provider, and the health check targets on the WAN tab."
             results[0] = Result("uplink", "failed", message, fix)
         results += check_endpoint_name(seen, self.state.unresolved_names())
         yield from (replace(each, links=(seen.link.name,)) for each in results)
