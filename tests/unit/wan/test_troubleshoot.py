@@ -1,4 +1,4 @@
-"""The Troubleshoot page and its REST route, and the alarms that name a cause."""
+"""The troubleshooting checks and their REST route, and the alarms that name a cause."""
 
 from dataclasses import replace
 from datetime import timedelta
@@ -226,7 +226,7 @@ def test_the_firewall_alarm_has_all_commands_and_never_a_part_of_them() -> None:
     commands = message("wan.forwarding_blocked").rpartition(": ")[2]
     assert sorted(commands.split("; ")) == ["dsl", "fiber", "lte", "x", "y"]
     report("gw-a", health={"findings": [DROP, {**DROP, "fix": f"Run `{'y' * 450}`."}]})
-    assert message("wan.forwarding_blocked").endswith("Troubleshoot page to list all rules to add.")
+    assert message("wan.forwarding_blocked").endswith("Tools tab to list all rules to add.")
 
 
 def test_a_failing_lookup_is_named_in_the_alarm() -> None:
