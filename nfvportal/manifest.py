@@ -577,6 +577,9 @@ MANIFEST = AppManifest(
             "`KIND=OPENS/CLOSES`, separated by commas, such as `health.backlog=300/60`",
             check="nfvportal.portal.alarms.delays:check_delays",
         ),
+        "REQUIRE_SECOND_FACTOR": Setting(
+            False, "whether every account that has a password must use two-factor authentication"
+        ),
     },
     benchmarks={
         "lab": Benchmark("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),

@@ -130,6 +130,7 @@ MIDDLEWARE = [
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",
     "django.contrib.messages.middleware.MessageMiddleware",
+    "nfvportal.portal.accounts.second_factor.SecondFactorMiddleware",
     "nfvportal.portal.accounts.drafts.DraftMiddleware",
     "nfvportal.portal.audit.journal.OriginMiddleware",
     "allauth.account.middleware.AccountMiddleware",

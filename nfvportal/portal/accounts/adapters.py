@@ -17,6 +17,7 @@ from django.urls import reverse
 from nfvportal.portal.accounts.access import RANK, Role
 from nfvportal.portal.accounts.claims import Claims
 from nfvportal.portal.accounts.sealing import seal, unseal
+from nfvportal.portal.accounts.second_factor import enrolment_note
 from nfvportal.portal.accounts.services import role_set
 from nfvportal.portal.audit.services import audit_record
 
@@ -48,6 +49,8 @@ class PeopleAdapter(DefaultAccountAdapter):  # type: ignore[misc]  # allauth shi
     def send_notification_mail(self, template_prefix: str, user: User, *args: Any, **kwargs: Any) -> None:
         """Leave an audit entry where allauth would send a mail; ``template_prefix`` ends in what happened."""
         action = f"accounts.{template_prefix.rpartition('/')[2]}"
+        if action == "accounts.totp_activated":
+            enrolment_note(self.request.session)
         audit_record(actor=user, action=action, subject=user.get_username(), before=None, after=None)
 
 

@@ -8,6 +8,7 @@ from django.http import HttpRequest
 from nfvportal import __version__
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import Role, has_role, role_of, sites_of
+from nfvportal.portal.accounts.second_factor import is_required_of
 from nfvportal.portal.web.pages.time_range import PRESETS
 
 
@@ -24,6 +25,7 @@ def portal(request: HttpRequest) -> dict[str, Any]:
             "can_operate": has_role(user, Role.OPERATOR, by_site=True),
             "is_limited": sites_of(user) is not None,
             "can_administer": has_role(user, Role.ADMIN),
+            "needs_second_factor": is_required_of(user),
             "time_presets": list(PRESETS),
             "sso_name": sso_name,
             "lab_enabled": settings.LAB_ENABLED,

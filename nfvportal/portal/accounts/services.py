@@ -7,6 +7,7 @@ import secrets
 from datetime import timedelta
 
 import redis
+from allauth.mfa.models import Authenticator
 from django.conf import settings
 from django.contrib.auth.models import Group, User
 from django.db import transaction
@@ -139,6 +140,17 @@ def role_set(*, user: User, role: Role | None) -> None:
         )
         if before > (RANK[role] if role else 0):
             access_end(user=user, reason=f"role is now {role or 'none'}")
+
+
+@transaction.atomic
+def second_factor_reset(*, user: User) -> bool:
+    """Remove a user's authenticator app and recovery codes; return whether there were any."""
+    count, _ = Authenticator.objects.filter(user=user).delete()
+    if count:
+        action = "accounts.second_factor_reset"
+        audit_record(actor=None, action=action, subject=user.get_username(), before=None, after=None)
+        access_tell(user)
+    return bool(count)
 
 
 def _access_tell(user_id: int) -> None:

@@ -23,6 +23,7 @@ from prometheus_client import Counter
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role, has_role, role_of, sites_of
+from nfvportal.portal.accounts.second_factor import Standing, is_required_of, standing_of
 from nfvportal.portal.accounts.services import user_for_token
 from nfvportal.portal.web.live.client import Client
 from nfvportal.portal.web.live.frames import MAX_TOPICS, decode_request, error_text
@@ -140,7 +141,9 @@ class LiveConsumer:
         if token := self._token():
             return await _in_thread(_user_of_token, token)
         user = self._scope.get("user")
-        return await _in_thread(_with_role, user) if isinstance(user, User) and user.is_active else None
+        if not isinstance(user, User) or not user.is_active:
+            return None
+        return await self._user_again() if is_required_of(user) else await _in_thread(_with_role, user)
 
     async def _user_again(self) -> User | None:
         if token := self._token():
@@ -199,4 +202,4 @@ def _user_of_session(session_key: str | None) -> User | None:
         session.get(HASH_SESSION_KEY, ""), user.get_session_auth_hash()
     ):
         return None
-    return _with_role(user)
+    return _with_role(user) if standing_of(user, session) is Standing.MET else None
