@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.portal.overview import site_removal, timeline_views, views
+from nfvportal.portal.overview import event_views, site_removal, timeline_views, views
 
 urlpatterns = [
     path("", views.index, name="overview"),
@@ -21,5 +21,5 @@ urlpatterns = [
     path("sites/<int:pk>/remove/", site_removal.remove, name="site-remove"),
     path("sites/<int:pk>/<slug:tab>/", views.site, name="site-tab"),
     path("search/", views.search, name="search"),
-    path("events/", views.events, name="events"),
+    path("events/", event_views.events, name="events"),
 ]

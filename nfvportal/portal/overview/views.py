@@ -1,27 +1,23 @@
-"""The overview, the site pages, the search and the event log."""
+"""The overview, the site pages and the search."""
 
-from typing import Any, Final
+from typing import Final
 
 from django.http import HttpRequest, HttpResponse
-from django.shortcuts import redirect, render
+from django.shortcuts import render
 from django.urls import reverse
 from django.views.decorators.gzip import gzip_page
-from rest_framework.request import Request
 
-from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import Role, role_required, within_sites
 from nfvportal.portal.alarms.selectors import open_alarms
 from nfvportal.portal.config.changes.pages import object_page
-from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.overview.dashboard import dashboard
-from nfvportal.portal.overview.event_log import EventForm, event_log, event_rows
 from nfvportal.portal.overview.search import search_all
 from nfvportal.portal.overview.site_page import site_response, tab_redirect, visible_site
 from nfvportal.portal.overview.site_status import BADGES, RANKS, site_statuses, state_counts
 from nfvportal.portal.overview.site_tabs import SUMMARY, declared_tabs
 from nfvportal.portal.web.pages.listing import MAX_FIND_CHARS, Choice, Column, listing_of
-from nfvportal.portal.web.rest.pagination import KeysetPagination
 
 ADD_SITE: Final = "Add a site"
 SITE_COLUMNS: Final = (
@@ -34,13 +30,6 @@ SITE_COLUMNS: Final = (
     Column("Details"),
 )
 SITE_CHOICES: Final = (Choice("State", "state", "state", {state: state for state in BADGES}),)
-
-
-class EventPages(KeysetPagination):
-    """Pages by the time of the event, so that one reported late appears where it belongs."""
-
-    default_size = 100
-    keyset = ("-at", "-id")
 
 
 @gzip_page  # the map of a large network is hundreds of kB, and is fetched every few seconds
@@ -112,23 +101,3 @@ def search(request: HttpRequest) -> HttpResponse:
         "has_more": any(category.has_more for category in categories),
     }
     return render(request, "overview/search.html", context)
-
-
-@role_required(Role.VIEWER)
-def events(request: HttpRequest) -> HttpResponse:
-    """Show events, newest first."""
-    form = EventForm(request.GET)
-    context: dict[str, Any] = {
-        "form": form,
-        "is_filtered": any(request.GET.get(name) for name in form.fields),
-        "site_names": Site.objects.values_list("name", flat=True),
-        "device_names": Device.objects.values_list("name", flat=True),
-    }
-    if form.is_valid():
-        pages = EventPages()
-        try:
-            rows = pages.paginate_queryset(event_log(**form.cleaned_data), Request(request))
-        except InvalidInputError:  # a mistyped cursor
-            return redirect("events")
-        context |= {"events": event_rows(rows), "next_url": pages.get_paginated_response([]).data["next"]}
-    return render(request, "overview/events.html", context)

@@ -454,6 +454,7 @@ BY_SITE = {
     *(f"{method} {path}" for path, rules in CHANGES.items() for method in rules),
     *(f"{method} {path}" for path, rules in REST.items() if "/config/changes/" in path for method in rules),
     *(f"GET /api/v1/interfaces/{path}" for path in ("", "events/", "runs/", "runs/{pk}/")),
+    "GET /events/",
     *(f"GET /api/v1/{table}/" for table in ("alarms", "events", "tokens")),
     *(f"GET /api/v1/wan/{path}/" for path in ("map", "samples", "report", "report/export", "host-settings")),
     *(f"GET /api/v1/{table}/{{pk}}/" for table in ("alarms", "events", "tokens")),

@@ -12,7 +12,7 @@ from nfvportal.portal.config.changes.settings_area import SETTINGS_URL, administ
 MONITORING: Final = (
     NavItem("Overview", "/", key="o"),
     NavItem("Alarms", "/alarms/", key="l", by_site=True),
-    NavItem("Events", "/events/"),
+    NavItem("Events", "/events/", by_site=True),
 )
 NETWORK: Final = (
     NavItem("Sites", "/sites/", key="s", by_site=True),

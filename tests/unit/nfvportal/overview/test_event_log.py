@@ -83,3 +83,22 @@ def test_pages_follow_the_time_of_events_not_that_of_their_arrival() -> None:
     between = log(since="2026-01-01T00:10", until="2026-01-01T00:11")
     assert re.findall(r"n\d{3}", between) == ["n023", "n022", "n021", "n020"]
     assert client.get("/events/?cursor=mistyped").status_code == 302
+
+
+@pytest.mark.django_db
+def test_a_restricted_user_sees_the_events_that_rest_shows_them(restricted) -> None:
+    sites = sites_make(2)
+    for site in sites:
+        device = site.devices.get()
+        event_make(
+            type="inventory.device_offline", subject=device.name, device_id=device.pk, device_name=device.name
+        )
+    event_make(type="alarms.opened", subject="network-wide", data={"words": "It is down."})
+    client = restricted(sites[1])
+    response = client.get("/events/")
+    over_rest = [event["id"] for event in client.get("/api/v1/events/").json()["results"]]
+    assert [row.event.pk for row in response.context["events"]] == over_rest
+    assert len(over_rest) == 1
+    assert "lyon" not in response.text
+    assert "No site has this name." in client.get("/events/", {"site": "lyon"}).text
+    assert "No device has this name." in client.get("/events/", {"device": "lyon-gw"}).text
