@@ -30,6 +30,7 @@ from apps.cluster.selectors import (
 from apps.cluster.services import protections
 from apps.cluster.specs import probe_port
 from apps.cluster.specs.p4 import switch_status
+from apps.cluster.views.member_picture import member_picture
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.time_axis import on_axis
 from nfvportal.portal.accounts.access import Role, has_role, role_required
@@ -87,7 +88,7 @@ def index(request: HttpRequest) -> HttpResponse:
     """List the clusters, worst first. A single cluster is shown in full."""
     lines = cluster_lines()
     if len(lines) == 1:
-        return _cluster_page(request, lines[0], is_only=True)
+        return _cluster_page(request, lines[0])
     listing = listing_of(request, lines, COLUMNS, find_in=FIND_IN, choices=CHOICES)
     return render(request, "cluster/index.html", {"has_clusters": bool(lines), "listing": listing})
 
@@ -122,10 +123,10 @@ def cluster_edit(request: HttpRequest, pk: int) -> HttpResponse:
 @role_required(Role.VIEWER)
 def cluster(request: HttpRequest, pk: int) -> HttpResponse:
     """Show one cluster."""
-    return _cluster_page(request, cluster_line(get_object_or_404(cluster_list(), pk=pk)), is_only=False)
+    return _cluster_page(request, cluster_line(get_object_or_404(cluster_list(), pk=pk)))
 
 
-def _cluster_page(request: HttpRequest, line: ClusterLine, *, is_only: bool) -> HttpResponse:
+def _cluster_page(request: HttpRequest, line: ClusterLine) -> HttpResponse:
     """Show how a cluster is, and with ``without`` what would become of it if these links were cut."""
     form = PastForm(request.GET)
     minutes = form.cleaned_data["minutes"] if form.is_valid() else PAST_MINUTES
@@ -145,8 +146,8 @@ def _cluster_page(request: HttpRequest, line: ClusterLine, *, is_only: bool) -> 
     shown: dict[str, Any] = {
         "line": line,
         "members": member_agents(line),
+        "ring": member_picture(line),
         "probe_port": probe_port(cluster),
-        "is_only": is_only,
         "about": f"cluster:{cluster.pk}",
         "control": control,
         "problem": problem,
@@ -171,6 +172,7 @@ def protection(request: HttpRequest, pk: int) -> HttpResponse:
     now = {"failures": line.protection.failures, "extra_ms": line.protection.extra_ms} if line else {}
     form = ProtectForm(request.POST or request.GET or now or {"failures": protections.FAILURES})
     context: dict[str, Any] = {"cluster": cluster, "line": line, "form": form}
+    context["crumbs"] = [(cluster.name, reverse("cluster_one", args=[cluster.pk]))]
     if form.is_valid():
         try:
             if request.method == "POST":

@@ -27,7 +27,9 @@ def test_a_cluster_that_loses_a_member_says_so(admin_page: Page, watched: Watche
     with etcd_run("a", "b", "c") as members:
         cluster = admin_page.evaluate(ENTER, members[0].url)
         expect(admin_page.locator("#state")).to_contain_text(re.compile("Leader . since"))
+        expect(admin_page.locator("#ring [data-leader]")).to_have_count(1)
         members[0].kill()
+        expect(admin_page.locator("#ring")).to_contain_text("unreachable")
         expect(admin_page.get_by_role("row", name="a http")).to_contain_text("Connection refused")
         assert_all_looks(admin_page, "/cluster/")
     admin_page.evaluate(DELETE, cluster)
