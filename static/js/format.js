@@ -48,16 +48,40 @@ export function span(seconds) {
 
 const two = (value) => String(value).padStart(2, "0");
 
-/** Clock time HH:MM:SS in the reader's zone. */
-export function clock(atSeconds) {
-  if (!isNumber(atSeconds)) return NONE;
+// Each language has abbreviations only for the zones of its own region, and "GMT+2" for the others.
+const ZONE_NAMES = ["en-US", "en-GB"].map((language) => new Intl.DateTimeFormat(language, { timeZoneName: "short" }));
+const zonesByOffset = new Map();
+
+/**
+ * The reader's time zone at a moment, such as CET, PDT or UTC+5:30.
+ * @param {number} atSeconds
+ * @returns {string}
+ */
+export function zone(atSeconds = Date.now() / 1000) {
+  const at = new Date(atSeconds * 1000);
+  const offset = at.getTimezoneOffset();
+  if (Number.isNaN(offset)) return "";
+  if (!zonesByOffset.has(offset)) {
+    const names = ZONE_NAMES.map((format) => format.formatToParts(at).find(({ type }) => type === "timeZoneName").value);
+    zonesByOffset.set(offset, names.find((name) => !/^GMT./.test(name)) ?? names[0].replace("GMT", "UTC"));
+  }
+  return zonesByOffset.get(offset);
+}
+
+function digits(atSeconds) {
   const at = new Date(atSeconds * 1000);
   return `${two(at.getHours())}:${two(at.getMinutes())}:${two(at.getSeconds())}`;
 }
 
+/** Clock time in the reader's zone, such as 14:03:22 CET. */
+export const clock = (atSeconds) => (isNumber(atSeconds) ? `${digits(atSeconds)} ${zone(atSeconds)}` : NONE);
+
 /** Clock time with milliseconds. */
-export const clockFine = (atSeconds) =>
-  isNumber(atSeconds) ? `${clock(atSeconds)}.${String(Math.floor((atSeconds % 1) * 1000)).padStart(3, "0")}` : NONE;
+export function clockFine(atSeconds) {
+  if (!isNumber(atSeconds)) return NONE;
+  const thousandths = String(Math.floor((atSeconds % 1) * 1000)).padStart(3, "0");
+  return `${digits(atSeconds)}.${thousandths} ${zone(atSeconds)}`;
+}
 
 /** Clock time, with the date in front when it is not today. */
 export function moment(atSeconds) {

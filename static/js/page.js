@@ -2,7 +2,7 @@
 
 import "./copy.js";
 import { find, findAll, setText } from "./dom.js";
-import { moment, span } from "./format.js";
+import { moment, span, zone } from "./format.js";
 import { reveal } from "./tabs.js";
 
 const store = {
@@ -89,6 +89,11 @@ function shortcut(event) {
 
 document.addEventListener("keydown", (event) => {
   if (event.key === "Escape") {
+    const toggle = find('.nav-toggle[aria-expanded="true"]');
+    if (toggle) {
+      toggleNav(toggle);
+      toggle.focus();
+    }
     for (const menu of findAll("details.user-menu[open]")) {
       menu.open = false;
       find("summary", menu).focus();
@@ -114,9 +119,13 @@ export function showTimes(root = document) {
     const at = Number(element.dataset.atS);
     if (!Number.isFinite(at)) continue;
     const age = Math.max(0, Date.now() / 1000 - at);
-    setText(element, element.dataset.show === "age" ? `${span(age)} ago` : moment(at));
+    const isAge = element.dataset.show === "age";
+    setText(element, isAge ? `${span(age)} ago` : moment(at));
+    if (isAge && !element.title) element.title = moment(at);
   }
 }
 
+const region = Intl.DateTimeFormat().resolvedOptions().timeZone;
+setText(find("#time-zone"), `Your time zone: ${zone()}${region && region !== zone() ? ` (${region})` : ""}`);
 showTimes();
 setInterval(() => showTimes(), 1000);

@@ -1,5 +1,7 @@
 // Plotly in the colours of the page.
 
+import { zone } from "./format.js";
+
 const CONFIG = {
   displayModeBar: false,
   displaylogo: false,
@@ -58,10 +60,19 @@ function paint(holder) {
   Object.assign(holder, { wanted: null, paintedMs: performance.now() });
 }
 
+/** Name the zone once, in the corner below a time axis that shows its labels. */
+function withZone(layout) {
+  if (layout.xaxis?.type !== "date" || layout.xaxis.showticklabels === false) return layout;
+  const corner = { xref: "paper", yref: "paper", x: 1, y: 0, xanchor: "right", yanchor: "top", yshift: -17 };
+  const note = { ...corner, text: zone(), showarrow: false, borderpad: 0, font: { size: 10 } };
+  const margin = { ...layout.margin, b: Math.max(layout.margin?.b ?? 0, 34) };
+  return { ...layout, margin, annotations: [...(layout.annotations ?? []), note] };
+}
+
 /** Draw or redraw a chart in its holder: at most every so often, and when it comes near. */
 export function draw(holder, traces, layout, everyMs = 1000) {
   if (!globalThis.Plotly) return;
-  Object.assign(holder, { wanted: [traces, layout], everyMs });
+  Object.assign(holder, { wanted: [traces, withZone(layout)], everyMs });
   const isNew = !holder.classList.contains("js-plotly-plot");
   if (isNew) {
     holder.replaceChildren();
