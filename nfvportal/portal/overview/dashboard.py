@@ -80,7 +80,8 @@ def _for_all_users(layout: str) -> dict[str, Any]:
     return {
         "summary": _summary(sites, alarms, tiles, faulty),
         "now": now,
-        "tiles": tiles,
+        "tiles": [each for each in tiles if not each.is_unused],
+        "unused": [each for each in tiles if each.is_unused],
         "topology": topology_of(sites, layout),
         "alarm_count": len(alarms),
         "groups": groups[:PROBLEMS_SHOWN],

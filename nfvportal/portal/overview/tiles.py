@@ -36,6 +36,11 @@ class AppTile:
     chart: Sparkline | None = None
 
     @property
+    def is_unused(self) -> bool:
+        """Whether the app has nothing to show but that it is idle."""
+        return self.tile is not None and self.tile.state == "idle" and not (self.tile.metrics or self.chart)
+
+    @property
     def url(self) -> str:
         """The app's first page, if it has one."""
         return self.app.navigation[0].url if self.app.navigation else ""

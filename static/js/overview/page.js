@@ -5,7 +5,6 @@ import { TopologyMap } from "./map.js";
 import { refreshRegularly } from "./refresh.js";
 
 const UNANSWERED_MAX = 6;
-const onChange = (element, callback) => new MutationObserver(callback).observe(element, { childList: true });
 
 // The live stream can stay connected while requests for the page fail.
 let unanswered = 0;
@@ -14,12 +13,16 @@ function setUnanswered(count) {
   setData(find("#dashboard"), "fresh", count > UNANSWERED_MAX ? "stale" : "live");
 }
 refreshRegularly(() => setUnanswered(unanswered + 1));
-onChange(find("#updated"), () => setUnanswered(0));
+addEventListener("fetched", () => setUnanswered(0));
 
-const data = find("#map-data");
-if (data) {
+if (find("#map-data")) {
   const map = new TopologyMap(find("#map"));
-  const show = () => map.show(JSON.parse(data.textContent));
-  onChange(data, show);
+  let shown = "";
+  const show = () => {
+    const text = find("#map-data").textContent;
+    if (text !== shown) map.show(JSON.parse(text));
+    shown = text;
+  };
+  addEventListener("fetched", show);
   show();
 }

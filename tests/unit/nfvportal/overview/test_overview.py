@@ -173,6 +173,15 @@ def test_an_app_adds_a_tile_and_its_state_counts(app_enable: Callable[..., None]
     assert dashboard("otto")["summary"].status == "critical"
 
 
+def test_an_unused_app_has_a_line_instead_of_a_tile() -> None:
+    sites_make(2)
+    page = text_of(session_client("admin"))
+    assert 'id="tile-cluster"' not in page
+    assert '<li data-app="cluster">' in page
+    assert 'href="/cluster/add/"' in page
+    assert 'href="/cluster/add/"' not in text_of(session_client("viewer"))
+
+
 def test_a_chart_starts_at_zero_and_leaves_gaps_open() -> None:
     chart = sparkline(Chart("t", "ms", [(0, 0), (10, 2), (20, 2), (30, nan), (90, 1), (100, 1)]))
     assert (chart.peak, chart.line) == ("2 ms", "M0.0 100.0L10.0 13.0L20.0 13.0h0M90.0 56.5L100.0 56.5h0")
