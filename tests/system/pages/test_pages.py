@@ -1,10 +1,11 @@
-"""Every page, light and dark, narrow and wide: no complaint, nothing cut off, readable."""
+"""Every page, light and dark, narrow and wide: no complaint, nothing cut off, no serious finding of axe-core."""
 
+import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.bed.pages import LIGHTEST, USER_PASSWORD, WatchedPage, watched_page
 from tests.bed.portal import WholePortal
-from tests.system.pages.looks import assert_all_looks, look
+from tests.system.pages.looks import assert_all_looks, axe_findings, look
 
 LIVE_PAGES = {
     "/": "Overview",
@@ -20,6 +21,9 @@ LIVE_PAGES = {
 PAGES = {
     **LIVE_PAGES,
     "/tokens/": "API tokens",
+    "/config/objects/": "Settings",
+    "/config/changes/": "Changes",
+    "/search/?q=block": "Search",
     "/alarms/silences/": "Maintenance windows",
     "/audit/": "Audit log",
     "/wan/report/": "WAN report",
@@ -120,3 +124,61 @@ def test_token_is_shown_once_and_revoked(admin_page: Page, watched: WatchedPage)
     expect(admin_page.locator("#new-token")).to_have_count(0)
     admin_page.get_by_role("button", name="Revoke browser test").click()
     expect(admin_page.get_by_role("row", name="browser test")).to_contain_text("revoked")
+
+
+def test_axe_reports_what_is_serious(module_page: Page) -> None:
+    """Else a broken check would pass every page."""
+    module_page.evaluate(
+        "document.body.append(Object.assign(document.createElement('button'), { id: 'mute' }))"
+    )
+    findings = axe_findings(module_page)
+    module_page.evaluate("document.getElementById('mute').remove()")
+    assert any(finding.startswith("button-name at #mute") for finding in findings)
+
+
+def test_the_menu_folds_on_a_phone(browser: Browser, portal: WholePortal) -> None:
+    with watched_page(browser, portal.url, **look("dark", 390)) as watched:
+        watched.log_in("admin", portal.password, then="/config/objects/")
+        page = watched.page
+        menu = page.get_by_role("navigation", name="Main")
+        expect(menu).to_be_hidden()
+        page.mouse.wheel(0, 1000)
+        page.get_by_role("button", name="Menu").focus()
+        page.keyboard.press("Enter")
+        page.keyboard.press("Tab")
+        expect(menu.get_by_role("link", name="Overview")).to_be_focused()
+        expect(menu.get_by_role("link", name="Overview")).to_be_in_viewport()
+        assert axe_findings(page) == []
+        page.keyboard.press("Escape")
+        expect(menu).to_be_hidden()
+        page.keyboard.press("Enter")
+        menu.get_by_role("link", name="Audit log").click()
+        crumbs = page.get_by_role("navigation", name="Breadcrumbs").get_by_role("listitem")
+        expect(crumbs).to_have_text(["Home", "Settings", "Audit log"])
+
+
+ZONES = """async () => {
+  const { clockFine, moment } = await import("/static/js/format.js");
+  return [moment(Date.UTC(2020, 0, 15, 12) / 1000), clockFine(Date.UTC(2020, 6, 15, 12) / 1000 + 0.25)];
+}"""
+
+
+@pytest.mark.parametrize(
+    ("region", "winter", "summer"),
+    [
+        ("Europe/Berlin", "13:00:00 CET", "14:00:00.250 CEST"),
+        ("Asia/Kathmandu", "17:45:00 UTC+5:45", "17:45:00.250 UTC+5:45"),
+    ],
+)
+def test_times_name_their_zone(
+    browser: Browser, portal: WholePortal, region: str, winter: str, summer: str
+) -> None:
+    with watched_page(browser, portal.url, timezone_id=region) as watched:
+        watched.log_in("admin", portal.password, then="/events/?since=2020-01-15T12:00")
+        page = watched.page
+        assert page.evaluate(ZONES) == [f"2020-01-15 {winter}", summer]
+        field = page.get_by_label("From")
+        expect(field).to_have_value(f"2020-01-15T{winter[:5]}")
+        expect(field).to_have_attribute("title", f"Time zone: {winter[9:]}")
+        expect(page.locator("#time-zone")).to_contain_text(region[:6])
+        assert field.evaluate("(field) => new FormData(field.form).get('since')") == "2020-01-15T12:00"

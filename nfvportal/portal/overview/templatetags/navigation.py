@@ -1,5 +1,6 @@
 """What ``base.html`` needs to draw the menu and the breadcrumbs."""
 
+from html import unescape
 from typing import Any
 
 from django import template
@@ -19,8 +20,8 @@ def capture(content: SafeString) -> SafeString:
 
 
 @register.simple_tag(takes_context=True)
-def navigation(context: template.Context) -> dict[str, Any]:
-    """Return the user's ``menu``, and the page's ``branch`` in it and ``crumbs``.
+def navigation(context: template.Context, title_html: str) -> dict[str, Any]:
+    """Return the user's ``menu``, and the page's ``branch`` in it, its ``crumbs`` and its ``title``.
 
     A view may name further ancestors in the context value ``crumbs``, as pairs of text and address.
     """
@@ -30,4 +31,7 @@ def navigation(context: template.Context) -> dict[str, Any]:
     menu = menu_of(request.user)
     given = [Crumb(text, url) for text, url in context.get("crumbs") or ()]
     place = place_of(request, menu, given, form.back if isinstance(form, PageForm) else "")
-    return {"menu": menu, "branch": place.branch, "crumbs": place.crumbs}
+    title = unescape(title_html)
+    if place.crumbs:  # a window's title may repeat the object, as in "Tools · Lyon"
+        title = title.removesuffix(f" · {place.crumbs[-1].text}")
+    return {"menu": menu, "branch": place.branch, "crumbs": place.crumbs, "title": title}
