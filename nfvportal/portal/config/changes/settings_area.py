@@ -46,6 +46,12 @@ ADMINISTRATION: Final = {
     "Import and export": (FILES, NETBOX, ADMIN),
 }
 REPLACED_SECTIONS: Final = ("users", "recipients", "netbox_sources")
+# Where a section's docstring is about its form in a file.
+DESCRIPTIONS: Final = {
+    "interfaces": "The ports of devices, with their addresses.",
+    "links": "The lines between two interfaces.",
+    "maintenance_windows": "Times at which alarms send no notifications.",
+}
 
 
 def administration_pages(user: AnyUser) -> list[Page]:
@@ -76,5 +82,9 @@ def settings_groups(user: AnyUser) -> dict[str, list[Page]]:
 
 
 def _page_of(section: Section) -> Page:
-    description = (type(section).__doc__ or "").strip().partition("\n")[0].replace("``", "")
-    return Page(section_title(section), f"{SETTINGS_URL}{section.name}/", description)
+    first_line = (type(section).__doc__ or "").strip().partition("\n")[0].replace("``", "")
+    title = section_title(section)
+    if first_line.startswith(f"{title}: "):
+        first_line = capfirst(first_line.removeprefix(f"{title}: "))
+    description = DESCRIPTIONS.get(section.name, first_line)
+    return Page(title, f"{SETTINGS_URL}{section.name}/", description)
