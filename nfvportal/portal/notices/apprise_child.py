@@ -13,6 +13,7 @@ from typing import Final
 
 from apprise import Apprise, AppriseAsset, NotifyBase, NotifyFormat, NotifyType, OverflowMode
 
+from nfvportal.portal.notices.addresses import without_path
 from nfvportal.portal.notices.markup import as_plain_text, plugin_of
 from nfvportal.portal.notices.pagers import alert_close, alert_select, closes_by_alias
 
@@ -33,7 +34,7 @@ class Complaints(logging.Handler):
         """Keep warnings and reasons."""
         text = record.getMessage()
         if record.levelno >= logging.WARNING or text.startswith(REASON):
-            self.lines.append(text.removeprefix(REASON))
+            self.lines.append(without_path(text.removeprefix(REASON)))
 
 
 def _send(service: NotifyBase, asked: dict[str, str], complaints: Complaints) -> str:

@@ -20,6 +20,7 @@ from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.notices.addresses import origin_of
 from nfvportal.portal.notices.models import Notice, Recipient, Silence, What
 from nfvportal.portal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
 
@@ -57,8 +58,7 @@ def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
     address = address or recipient.address
     known = _apprise(address=address)
     if known["service"]:
-        shown = unquote(known["shown"].partition("?")[0])
-        recipient.service, recipient.address_shown = known["service"], shown[:300]
+        recipient.service, recipient.address_shown = known["service"], unquote(origin_of(known["shown"]))
     elif address.startswith(("http://", "https://")):
         try:
             webhook_check(address)
@@ -68,7 +68,7 @@ def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
             raise InvalidInputError(
                 "secret", f"must have at least {SECRET_LENGTH_MIN} characters for a webhook"
             )
-        recipient.service, recipient.address_shown = WEBHOOK, "/".join(address.split("/")[:3])
+        recipient.service, recipient.address_shown = WEBHOOK, origin_of(address)
     else:
         raise InvalidInputError(
             "address", f"is neither an Apprise URL nor a webhook URL: {known['error'][:200]}"

@@ -147,3 +147,14 @@ def test_admin_saves_and_waits_for_the_test(
     assert "The test notification failed" in form.save(sends_test="on").load().page
     assert Notice.objects.filter(retry_at=None).count() == 2
     assert "is neither an Apprise URL" in form.send(address="nonsense").errors
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "address", ["json://noc:word@example.org/CANARY", "json://CANARY@example.org/?a=CANARY"]
+)
+def test_a_token_in_the_path_or_the_user_is_not_shown(address: str) -> None:
+    body = {"name": "noc", "address": address}
+    made = session_client("admin").post(URL, body, content_type="application/json")
+    assert made.json()["address_shown"] == "json://example.org"
+    assert "CANARY" not in str(list(AuditEntry.objects.values()))
