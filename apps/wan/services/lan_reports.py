@@ -15,6 +15,7 @@ from django.utils import timezone
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.lan_spec import MAX_FORWARDS, MAX_HOSTS, MAX_NETWORKS, MAX_TALKERS, Host
 from apps.wan.models import Standby
+from apps.wan.models.history import LanHost
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, UsageHour
 from apps.wan.selectors.lan import LIVE_WITHIN, talkers_sum
 from apps.wan.services.lan_hosts import Sighting, counting_gateways, hosts_store
@@ -149,6 +150,8 @@ def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
     reserved = DhcpReservation.objects.filter(gateway__in=reports).exclude(name="")
     for gateway_id, own, name in reserved.values_list("gateway", "address", "name"):
         names[gateway_id][own] = name
+    for gateway_id, own, name in _ipv6_names(rows):
+        names[gateway_id][own] = name
     stored = UsageHour.objects.filter(gateway__in=reports, hour__in={_hour_of(row) for _, row in rows})
     hours = {(each.gateway_id, each.hour): each for each in stored}
     newer = set()
@@ -172,6 +175,18 @@ def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
     rows_update(newer, ["usage", "usage_at"])
     rows_update([each for each in hours.values() if each.pk], KINDS)
     UsageHour.objects.bulk_create([each for each in hours.values() if each.pk is None])
+
+
+def _ipv6_names(rows: DeviceRows) -> Iterator[tuple[int, str, str]]:
+    """Leases and reservations are for IPv4. An IPv6 address gets the name of the host with its MAC address."""
+    asked = {(pk, own) for pk, row in rows for own, _ in _talkers(row["hosts"], {}) if ":" in own}
+    if not asked:
+        return
+    hosts = LanHost.objects.filter(
+        gateway__in={pk for pk, _ in asked}, addresses__overlap=list({own for _, own in asked})
+    )
+    for gateway_id, addresses, name in hosts.order_by("seen_at").values_list("gateway", "addresses", "name"):
+        yield from ((gateway_id, own, name) for own in addresses if (gateway_id, own) in asked)
 
 
 def _hour_of(row: Mapping[str, Any]) -> datetime:
