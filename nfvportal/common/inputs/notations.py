@@ -12,6 +12,7 @@ from nfvportal.common.inputs.values import parse_mac, parse_port_ranges, split_l
 
 _NETMASK: Final = re.compile(r"\s*([0-9.]{7,15})(?:\s+(?:(?:net)?mask\s+)?|/)(255\.[0-9.]{5,11})\s*")
 _SERVICE: Final = re.compile(r"((?:\w+=)?(?:tcp|udp|dscp):)[0-9:-]+", re.IGNORECASE)
+_SLASHED_SERVICE: Final = re.compile(r"(\w+=)?(?:(tcp|udp)/([0-9:-]+)|([0-9:-]+)/(tcp|udp))", re.IGNORECASE)
 
 
 def with_prefix_length(text: str) -> str:
@@ -31,11 +32,15 @@ def list_items(text: str) -> list[str]:
 
     >>> list_items("tcp:80,443 10.1.0.0 255.255.0.0")
     ['tcp:80', 'tcp:443', '10.1.0.0/16']
+    >>> list_items("tcp/25,587 53/udp")
+    ['tcp:25', 'tcp:587', 'udp:53']
     """
     items: list[str] = []
     for item in split_list(text):
         previous = items[-1] if items else ""
-        if (service := _SERVICE.fullmatch(previous)) and re.fullmatch("[0-9]+([:-][0-9]+)?", item):
+        if _SLASHED_SERVICE.fullmatch(item):
+            items.append(_SLASHED_SERVICE.sub(r"\1\2\5:\3\4", item))
+        elif (service := _SERVICE.fullmatch(previous)) and re.fullmatch("[0-9]+([:-][0-9]+)?", item):
             items.append(service[1] + item)
         elif " " not in (joined := with_prefix_length(f"{previous} {item}")) and previous:
             items[-1] = joined

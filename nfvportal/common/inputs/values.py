@@ -171,9 +171,11 @@ def parse_port_ranges(field: str, value: object, most: int) -> list[str]:
     items: Sequence[object] = (
         split_list(re.sub(_RANGE_MARK, "-", _tidy(text))) if isinstance(text, str) else []
     )
-    ranges = dict.fromkeys(parse_port_range(field, item) for item in items or [value])
-    if len(ranges) > most:
-        raise InvalidInputError(field, f"must be at most {most} ports or ranges")
+    ranges: dict[tuple[int, int], None] = {}
+    for item in list(dict.fromkeys(items)) or [value]:
+        ranges[parse_port_range(field, item)] = None
+        if len(ranges) > most:
+            raise InvalidInputError(field, f"must be at most {most} ports or ranges")
     return [str(first) if first == last else f"{first}-{last}" for first, last in ranges]
 
 

@@ -40,6 +40,8 @@ def validate_interface_name(value: str) -> None:
     """Accept a label such as ``Gi0/1``. Where a role uses the interface, ``inputs.config_text`` is stricter."""
     if not value.isprintable() or re.search(r"[\"'`\\$;]", value):
         raise ValidationError("must not contain quotes, control characters or any of \\ $ ;")
+    if {"", ".", ".."}.intersection(value.split("/")):
+        raise ValidationError("must be a name such as eth1 or Gi0/1, not a path")
 
 
 def validate_addresses(value: object) -> None:

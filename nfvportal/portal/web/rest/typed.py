@@ -18,13 +18,15 @@ from nfvportal.common.inputs.values import parse_decimal
 
 _ADDRESS_FIELD: Final = re.compile("address|prefix|subnet|network")
 _NUMBERS: Final = (serializers.IntegerField, serializers.FloatField, serializers.DecimalField)
+MAX_ITEMS: Final = 10_000  # of a list whose field names no limit
+_MAX_LIST_CHARS: Final = 50 * MAX_ITEMS
 
 
 def typed_data(fields: Mapping[str, Any], data: Mapping[str, Any]) -> dict[str, Any]:
     """Return a request body in the notation that its fields read.
 
     Raises:
-        InvalidInputError: a number has a unit that does not fit its field.
+        InvalidInputError: a number has a unit that does not fit its field, or a list is too long.
     """
     return {name: _typed(name, fields[name], value) for name, value in data.items()}
 
@@ -37,10 +39,14 @@ def model_default(field: Any) -> Any:
 
 
 def _typed(name: str, field: Any, value: Any) -> Any:
+    if isinstance(field, serializers.ListField | serializers.ManyRelatedField | serializers.ListSerializer):
+        _check_length(name, field, value)
     if isinstance(field, serializers.ListField | serializers.ManyRelatedField) or (
         isinstance(field, serializers.JSONField) and isinstance(model_default(field), list)
     ):
         return _list(name, field, value)
+    if value is None or (isinstance(value, str) and not value.strip()):
+        return _empty(field, value)
     if not isinstance(value, str):
         return value
     if isinstance(field, serializers.ChoiceField) and value not in field.choices:
@@ -53,6 +59,23 @@ def _typed(name: str, field: Any, value: Any) -> Any:
     return with_prefix_length(value) if _ADDRESS_FIELD.search(name) else value
 
 
+def _empty(field: Any, value: str | None) -> str | None:
+    """Return "none" as a field writes it. Lists are exempt: an empty one often means "all"."""
+    if getattr(field, "allow_blank", False):
+        return "" if value is None and not field.allow_null else value
+    return None if field.allow_null else value
+
+
+def _check_length(name: str, field: Any, value: Any) -> None:
+    """REST framework counts the items of a list only after it has validated each."""
+    if not isinstance(value, list):
+        return
+    most = getattr(field, "max_length", None) or MAX_ITEMS
+    may_have_comments = bool(value) and isinstance(value[0], str)
+    if len(value) > (max(most, MAX_ITEMS) if may_have_comments else most):
+        raise InvalidInputError(name, f"must have at most {most:,} items")
+
+
 def _word(value: object) -> str:
     return re.sub(r"[\s_-]+", " ", str(value)).strip().casefold()
 
@@ -62,6 +85,8 @@ def _list(name: str, field: Any, value: Any) -> Any:
     texts = [value] if isinstance(value, str) else value
     if not texts or not isinstance(texts, list) or not all(isinstance(each, str) and each for each in texts):
         return value
+    if len(texts) > MAX_ITEMS or sum(map(len, texts)) > _MAX_LIST_CHARS:
+        return value  # the field's own check refuses it, and names its limit
     items = [item for text in texts for item in list_items(re.sub(r"(?:^|\s)#.*", "", text))]
     if items and all(map(is_address, items)):
         return items
