@@ -36,7 +36,7 @@ from apps.mptcp.models import (
     Subflow,
 )
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.web.rest.permissions import RolePermission
+from nfvportal.portal.web.rest.permissions import ReadsByPost
 from nfvportal.portal.web.rest.strict import (
     check_filters,
     choice_filter,
@@ -165,17 +165,6 @@ class SubflowViewSet(ReadViewSet):
         if state := choice_filter(self.request, "state", SUBFLOW_STATES):
             rows = rows.filter(state=state)
         return rows
-
-
-class ReadsByPost(RolePermission):
-    """A question that is too long for an address is asked by POST, and still only a question."""
-
-    def has_permission(self, request: Request, view: APIView) -> bool:
-        """Let every viewer ask, with read-only tokens too."""
-        from nfvportal.portal.accounts.access import has_role
-
-        self.message = f"this requires the role {self.reads.value}"
-        return has_role(request.user, self.reads)
 
 
 class LookupView(APIView):

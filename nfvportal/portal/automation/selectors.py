@@ -10,7 +10,7 @@ from django.db import connection
 
 from nfvportal.plugins.registry import registry
 from nfvportal.plugins.schema import Fields
-from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role
 from nfvportal.portal.automation.conditions import operators_for
 from nfvportal.portal.automation.decisions import event_fields
 from nfvportal.portal.interfaces.catalogue import denial
@@ -43,6 +43,7 @@ def editor_catalogue(caller: Caller) -> dict[str, Any]:
     def suggest(function: str) -> list[str]:
         return list(islice(resolve_name(function)(), MAX_SUGGESTIONS)) if function else []
 
+    can_save = has_role(caller.user, Role.OPERATOR)  # a dry run may name any action
     events, actions = {}, {}
     for app in registry().manifests:
         for name, event in app.events.items():
@@ -58,7 +59,7 @@ def editor_catalogue(caller: Caller) -> dict[str, Any]:
                 "description": action.description,
                 "fields": _fields(action.input, suggest),
                 "can_undo": bool(action.undo),
-                "is_denied": bool(denial(caller, action)),
+                "is_denied": can_save and bool(denial(caller, action)),
             }
     return {"events": events, "actions": actions}
 

@@ -55,15 +55,15 @@ def actions(request: HttpRequest) -> HttpResponse:
     return render(request, "automation/actions.html", {"listing": listing})
 
 
-@role_required(Role.OPERATOR)
+@role_required(Role.VIEWER)
 def add(request: HttpRequest) -> HttpResponse:
-    """Show the editor for a new rule."""
+    """Show the editor for a new rule. Viewers can try one in a dry run."""
     return _editor(request, Rule())
 
 
 @role_required(Role.VIEWER)
 def edit(request: HttpRequest, pk: int) -> HttpResponse:
-    """Show a rule in the editor, read-only for viewers."""
+    """Show a rule in the editor. Viewers cannot save it."""
     return _editor(request, get_object_or_404(Rule, pk=pk))
 
 

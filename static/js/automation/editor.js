@@ -3,7 +3,6 @@
 import { find, findAll, make } from "../dom.js";
 import { showTimes } from "../page.js";
 import { call, failureWords } from "../rest.js";
-import { dryRunElements } from "./dry_run.js";
 import { showForm, state } from "./form.js";
 
 const RULES = "/api/v1/automation/rules/";
@@ -62,10 +61,9 @@ async function remove() {
 async function dryRun() {
   const hours = Number(find("#hours").value);
   const holder = find("#dry-run-result");
-  const isViewer = find("#rule > fieldset").disabled;
   holder.replaceChildren("Replaying events…");
-  const request = isViewer ? call("GET", `${ruleUrl}dry-run/?hours=${hours}`) : call("POST", `${RULES}dry-run/`, { rule: definition(), hours });
-  holder.append(...dryRunElements(await request.finally(() => holder.replaceChildren())));
+  const { html } = await call("POST", "/automation/rules/dry-run/", { rule: definition(), hours }).finally(() => holder.replaceChildren());
+  holder.append(...new DOMParser().parseFromString(html, "text/html").body.children);
   showTimes(holder);
 }
 
@@ -77,5 +75,5 @@ find("#rule").addEventListener("input", ({ target }) => {
 find("#delete")?.addEventListener("click", handled(remove));
 find("#dry-run").addEventListener("click", handled(dryRun));
 addEventListener("beforeunload", (event) => {
-  if (JSON.stringify(definition()) !== saved) event.preventDefault();
+  if (find("#rule [type=submit]") && JSON.stringify(definition()) !== saved) event.preventDefault();
 });

@@ -1,5 +1,6 @@
 """REST shapes of automation rules."""
 
+import json
 from typing import Any, Final
 
 from rest_framework import serializers
@@ -15,6 +16,7 @@ from nfvportal.portal.interfaces.api.serializers import ActionRunSerializer
 from nfvportal.portal.web.rest.fields import as_validation_error
 from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
 
+MAX_ARGUMENTS_CHARS: Final = 65_536
 _DURATIONS: Final = dict.fromkeys(("within_s", "cooldown_s", "undo_after_s"), Field("integer"))
 _OPERATOR: Final = {"operator": Field("string", choices=list(OPERATORS))}
 
@@ -34,6 +36,12 @@ class AutomationConditionSerializer(StrictSerializer):
 
 class ArgumentsField(serializers.DictField):
     """The input of an action. Secrets go in and never come out."""
+
+    def to_internal_value(self, data: Any) -> Any:
+        """Limit the size, which every run would copy to the action log."""
+        if len(json.dumps(data, ensure_ascii=False, default=str)) > MAX_ARGUMENTS_CHARS:
+            raise serializers.ValidationError(f"must have at most {MAX_ARGUMENTS_CHARS:,} characters as JSON")
+        return super().to_internal_value(data)
 
     def to_representation(self, value: Any) -> Any:
         """Return the arguments without their secrets."""

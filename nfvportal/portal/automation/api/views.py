@@ -17,11 +17,19 @@ from nfvportal.portal.automation.api.serializers import (
     DryRunResultSerializer,
     DryRunSerializer,
 )
-from nfvportal.portal.automation.dry_run import DEFAULT_HOURS, MAX_HOURS, dry_run
+from nfvportal.portal.automation.dry_run import DEFAULT_HOURS, MAX_HOURS, DryRun, dry_run
 from nfvportal.portal.automation.models import Match, Outcome, Rule
 from nfvportal.portal.automation.services import rule_delete, rule_save
+from nfvportal.portal.web.rest.permissions import ReadsByPost
 from nfvportal.portal.web.rest.strict import check_filters, choice_filter, text_filter, whole_filter
 from nfvportal.portal.web.rest.views import EditViewSet, ReadViewSet, tagged
+
+
+def draft_dry_run(request: Request) -> DryRun:
+    """Replay past events against the rule in a request's body. It has no stored secrets."""
+    body = DryRunSerializer(data=request.data)
+    body.is_valid(raise_exception=True)
+    return dry_run(Rule(**body.validated_data["rule"]), body.validated_data["hours"])
 
 
 @extend_schema_view(list=extend_schema(parameters=[OpenApiParameter("name")]))
@@ -59,13 +67,10 @@ class RuleViewSet(EditViewSet):
         return self._switch(pk, is_enabled=False)
 
     @extend_schema(request=DryRunSerializer, responses=DryRunResultSerializer)
-    @action(detail=False, methods=["post"], url_path="dry-run")
+    @action(detail=False, methods=["post"], url_path="dry-run", permission_classes=[ReadsByPost])
     def dry_run_draft(self, request: Request) -> Response:
         """Replay past events against the rule in the body. Nothing runs and nothing is saved."""
-        body = DryRunSerializer(data=request.data)
-        body.is_valid(raise_exception=True)
-        result = dry_run(Rule(**body.validated_data["rule"]), body.validated_data["hours"])
-        return Response(DryRunResultSerializer(result).data)
+        return Response(DryRunResultSerializer(draft_dry_run(request)).data)
 
     @extend_schema(
         parameters=[OpenApiParameter("hours", int, default=DEFAULT_HOURS)], responses=DryRunResultSerializer

@@ -55,6 +55,15 @@ class AdminOnly(RolePermission):
     writes = Role.ADMIN
 
 
+class ReadsByPost(RolePermission):
+    """For a question that is too long for an address. It changes nothing, so a read-only token may ask it."""
+
+    def has_permission(self, request: Request, view: "APIView") -> bool:
+        """Let every viewer without a site restriction ask."""
+        self.message = f"this requires the role {self.reads.value}"
+        return has_role(request.user, self.reads)
+
+
 class OwnTokens(RolePermission):
     """For the API tokens that every user has. A token makes none: it would outlive itself, or whoever stole it."""
 
