@@ -4,7 +4,13 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any, Protocol
 
-from apps.mptcp.engine.answers.accuracy import expected_missed, seen_probability
+from apps.mptcp.engine.answers.accuracy import (
+    PACKETS,
+    RATIOS,
+    expected_missed,
+    packets_needed,
+    seen_probability,
+)
 
 
 class HasPoints(Protocol):
@@ -127,4 +133,15 @@ def _by_packets(words: str) -> dict[str, Any]:
     return {
         "xaxis": {"type": "log", "title": {"text": "Data packets per subflow"}},
         "yaxis": {"title": {"text": words}, "range": [0, 1.02]},
+    }
+
+
+def accuracy_data(captures: Sequence[dict[str, Any]]) -> dict[str, Any]:
+    """Return the figures of expected accuracy, and of that measured on the result of ``measured_captures``."""
+    return {
+        "seen": seen_figure(RATIOS, PACKETS),
+        "missed": missed_figure(RATIOS, PACKETS),
+        "measured": measured_figure([(each["file_name"], each["rows"]) for each in captures]),
+        "packets_needed": [{"sample": ratio, "packets": packets_needed(ratio)} for ratio in RATIOS],
+        "captures": captures,
     }

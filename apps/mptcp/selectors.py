@@ -261,6 +261,12 @@ def capture_list() -> QuerySet[Capture]:
     return Capture.objects.select_related("created_by")
 
 
+def measured_captures() -> list[dict[str, Any]]:
+    """Return the ten newest captures whose accuracy was measured, with the measurements as ``rows``."""
+    rows = capture_list().filter(report__has_key="accuracy")[:10]
+    return [{"id": row.pk, "file_name": row.file_name, "rows": row.report["accuracy"]} for row in rows]
+
+
 def capture_data(row: Capture) -> CaptureData:
     """Return a capture as plain data."""
     report = dict(row.report)

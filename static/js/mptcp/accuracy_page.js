@@ -1,53 +1,31 @@
-// What sampling costs: theory in two pictures, what was measured in a third and in a table.
+// The charts of expected and measured accuracy, from the figures in the page.
 
-import { find, make, setText } from "../dom.js";
-import { percent } from "../format.js";
-import { openLive } from "../live_status.js";
-import { baseLayout, draw, token } from "../plotting.js";
-import { call, failureWords } from "../rest.js";
-import { count, dashOf, markOf, seriesMark } from "./words.js";
+import { find } from "../dom.js";
+import { baseLayout, draw } from "../plotting.js";
+import { legendItem, seriesStyle } from "./series.js";
 
-let data = null;
+/** @typedef {{data: {name: string}[], layout: {xaxis: object, yaxis: object}}} Figure */
 
-function paintOne(name) {
+let painted = "";
+
+/** @param {[string, Figure]} entry */
+function paintOne([name, figure]) {
   const holder = find(`#${name}`);
-  const figure = data[name];
   holder.hidden = !figure.data.length; // the table says that nothing was measured
+  find(`#${name}-legend`).replaceChildren(...figure.data.map((trace, index) => legendItem(index, trace.name)));
   if (holder.hidden) return;
   const layout = baseLayout();
   Object.assign(layout.xaxis, figure.layout.xaxis, { showgrid: false });
   Object.assign(layout.yaxis, figure.layout.yaxis, { tickformat: ",.0%" });
-  layout.hovermode = "closest";
-  const traces = figure.data.map((trace, index) => {
-    const colour = token(`--series-${index % 5}`);
-    return { ...trace, mode: "lines+markers", line: { color: colour, width: 1.5, dash: dashOf(index) }, marker: { color: colour, size: 6, symbol: markOf(index) } };
-  });
-  draw(holder, traces, layout);
-  find(`#${name}-legend`).replaceChildren(...figure.data.map((trace, index) => make("li", null, seriesMark(index), make("span", null, trace.name))));
+  const traces = figure.data.map((trace, index) => ({ ...trace, ...seriesStyle(index) }));
+  draw(holder, traces, { ...layout, hovermode: "closest" });
 }
 
-const paint = () => data && globalThis.Plotly && ["seen", "missed", "measured"].forEach(paintOne);
-
-function showTable() {
-  const cell = (text) => make("td", { class: "figure" }, text);
-  const rows = data.captures.flatMap((capture) => capture.rows.map((row) => make("tr", null, make("th", { scope: "row" }, make("a", { href: `/mptcp/captures/${capture.id}/` }, capture.file_name)),
-    cell(percent(row.sample)), cell(row.width32 ? "32 bit" : "64 bit"), cell(count(row.pair_count)), ...[row.recall, row.precision, row.exact_ratio].map((value) => cell(value === null ? "–" : value.toFixed(4))), cell(percent(row.unseen_ratio)))));
-  find("#rows").replaceChildren(...rows);
-  find("#rows-empty").hidden = rows.length > 0;
+function paint() {
+  painted = find("#figures-data").textContent;
+  Object.entries(JSON.parse(painted)).forEach(paintOne);
 }
 
-async function load() {
-  try {
-    data = await call("GET", "/api/v1/mptcp/accuracy/");
-  } catch (error) {
-    find("#failure").replaceChildren(make("p", { class: "notice", "data-level": "error" }, failureWords(error)));
-    return;
-  }
-  setText(find("#needed"), `For 99 % detection: ${data.packets_needed.map((row) => `${count(row.packets)} packets at ${percent(row.sample)}`).join(", ")}`);
-  showTable();
-  paint();
-}
-
-addEventListener("load", paint);
+addEventListener("fetched", () => painted === find("#figures-data").textContent || paint());
 addEventListener("themechange", paint);
-openLive((stream) => stream.subscribe("mptcp", () => load(), (event, change) => event === "capture_changed" && change.capture.report.accuracy && load()));
+paint();

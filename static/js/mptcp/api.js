@@ -1,23 +1,10 @@
-// The REST of mptcp, one function per address that the pages use.
+// The REST calls of the upload page.
 
 import { call, ProblemError } from "../rest.js";
 
 const BASE = "/api/v1/mptcp";
 const part = (text) => encodeURIComponent(text);
 
-export function connections(filters) {
-  const query = new URLSearchParams(Object.entries(filters).filter(([, value]) => value !== "" && value !== null && value !== undefined));
-  return call("GET", `${BASE}/connections/?${query}`);
-}
-export const nextPage = (address) => call("GET", address);
-export const picture = (id) => call("GET", `${BASE}/connections/${part(id)}/chart/`);
-export const captureGet = (id) => call("GET", `${BASE}/captures/${part(id)}/`);
-export const captureDelete = (id) => call("DELETE", `${BASE}/captures/${part(id)}/`);
-export const measureAccuracy = (id) => call("POST", `${BASE}/captures/${part(id)}/accuracy/`);
-export const sensors = () => call("GET", `${BASE}/sensors/`);
-export const collectors = () => call("GET", `${BASE}/collectors/`);
-export const block = (body) => call("POST", `${BASE}/block-rules/`, body);
-export const unblock = (id) => call("POST", `${BASE}/block-rules/${part(id)}/unblock/`, {});
 export const jobCancel = (id) => call("POST", `/api/v1/jobs/${part(id)}/cancel/`);
 export const jobGet = (id) => call("GET", `/api/v1/jobs/${part(id)}/`);
 

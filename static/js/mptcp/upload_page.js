@@ -5,10 +5,15 @@ import { percent } from "../format.js";
 import { openLive } from "../live_status.js";
 import { failureWords } from "../rest.js";
 import { jobCancel, jobGet, upload } from "./api.js";
-import { size } from "./words.js";
 
 const FINISHED = new Set(["succeeded", "failed", "cancelled"]);
 const ASK_AGAIN_MS = 3000; // the stream tells sooner; asking covers a stream that is away
+
+function size(bytes) {
+  if (bytes >= 2 ** 30) return `${(bytes / 2 ** 30).toFixed(2)} GiB`;
+  if (bytes >= 2 ** 20) return `${(bytes / 2 ** 20).toFixed(1)} MiB`;
+  return bytes >= 1024 ? `${(bytes / 1024).toFixed(1)} KiB` : `${bytes} B`;
+}
 
 const form = find("#upload");
 let stream = null;

@@ -11,9 +11,9 @@ def assert_devices_are_read_on_a_phone(page: Page) -> None:
     """At 390 px no table of devices scrolls sideways, and each cell says what it is."""
     before = page.viewport_size
     page.set_viewport_size({"width": 390, "height": 900})
-    widths = page.locator("#collectors-table").evaluate("box => [box.scrollWidth, box.clientWidth]")
+    widths = page.locator("#collectors-box").evaluate("box => [box.scrollWidth, box.clientWidth]")
     assert widths[0] <= widths[1], f"the table scrolls sideways: {widths}"
-    label = page.locator('[data-collector="gw-b"] .losses').evaluate(
+    label = page.locator('[data-key="gw-b"] [data-label="Dropped"]').evaluate(
         "cell => getComputedStyle(cell, '::before').content"
     )
     assert label == '"Dropped"'
@@ -35,11 +35,11 @@ def test_collector_is_told_whom_to_hear_and_says_why_it_does_not(
 ) -> None:
     page = admin_page
     watched.open("/mptcp/collectors/")
-    expect(page.locator("#collectors-empty")).to_be_visible()
+    expect(page.locator("#collectors-box .empty")).to_be_visible()
     portal.manage("shell", "--command", ROLES_OF_GW_B.format('["mptcp.collector"]'))
-    row = page.locator('[data-collector="gw-b"]')
+    row = page.locator('[data-key="gw-b"]')
     expect(row.locator(".state")).to_have_text("disabled")
-    expect(page.locator("#collectors-empty")).to_be_hidden()
+    expect(page.locator("#collectors-box .empty")).to_be_hidden()
     row.get_by_role("link", name="Edit the collector of gw-b").click()
     page.get_by_label("Exporters").fill("192.0.2.1, 198.51.100.1/24")
     page.get_by_role("button", name="Save").click()
@@ -55,4 +55,4 @@ def test_collector_is_told_whom_to_hear_and_says_why_it_does_not(
     assert_fits_and_reads(page, "/mptcp/ with a collector")
     assert_devices_are_read_on_a_phone(page)
     portal.manage("shell", "--command", ROLES_OF_GW_B.format("[]"))
-    expect(page.locator("#collectors-empty")).to_be_visible()
+    expect(page.locator("#collectors-box .empty")).to_be_visible()

@@ -53,16 +53,16 @@ def test_upload_leads_to_the_picture(admin_page: Page, watched: WatchedPage, cap
     expect(page.locator("#verdict .verdict-words")).to_contain_text(
         "1 connection with multiple subflows, 2 in total"
     )
-    expect(page.locator("#connections tr")).to_have_count(1)
+    expect(page.locator("#connections tr")).to_have_count(2)
     picture = page.locator("#picture")
     expect(picture).to_have_attribute("data-traces", "3")
     expect(picture.locator(".scatterlayer .trace")).to_have_count(3)
     expect(page.locator("#connections")).to_contain_text("100.0 %")
     expect(page.locator("#picture-legend li")).to_have_count(3)
     expect(page.locator("#report")).to_contain_text("pcap")
-    page.get_by_role("button", name="Show more").click()
-    expect(page.locator("#connections tr")).to_have_count(2)
-    expect(page.locator("#more")).to_be_hidden()
+    page.get_by_role("button", name="Delete capture").click()
+    page.get_by_role("dialog").get_by_role("button", name="Delete").click()
+    page.wait_for_url("**/mptcp/captures/")
 
 
 def test_progress_is_shown_and_garbage_is_told(
@@ -106,7 +106,12 @@ def test_connection_page_reads_in_both_themes_wide_and_narrow(
         expect(page.locator("#picture")).to_have_attribute("data-traces", "3")
         expect(page.locator("#live-status .state")).to_have_text("live")
         assert_all_looks(page, address)
-        for path in ("/mptcp/", "/mptcp/upload/", read_capture.url.replace(portal.url.rstrip("/"), "")):
+        for path in (
+            "/mptcp/",
+            "/mptcp/upload/",
+            "/mptcp/sensors/",
+            read_capture.url.replace(portal.url.rstrip("/"), ""),
+        ):
             watched.open(path)
             expect(page.locator("#live-status .state")).to_have_text("live")
             assert_all_looks(page, path)
@@ -142,6 +147,7 @@ def test_the_live_filter_continues_in_the_history(read_capture: Page, watched: W
     page.keyboard.press("/")
     expect(page.get_by_role("searchbox", name="Filter")).to_be_focused()
     page.keyboard.type(token)
+    expect(page.get_by_role("link", name="Search all")).to_have_attribute("href", re.compile(token))
     page.get_by_role("link", name="Search all").click()
     expect(page.locator("#connections tr").first).to_contain_text(token)
     expect(page.get_by_role("searchbox", name="Filter")).to_have_value(token)
@@ -173,5 +179,5 @@ def test_viewer_may_look_and_not_decide(read_capture: Page, browser: Browser, po
         expect(watched.page.locator("#subflows tr")).to_have_count(3)
         expect(watched.page.locator("#block, #delete")).to_have_count(0)
         watched.open("/mptcp/")
-        expect(watched.page.locator("#connections-loading")).to_be_hidden()
+        expect(watched.page.locator("#verdict")).to_contain_text("active connection")
         expect(watched.page.get_by_role("link", name="Upload a capture")).to_have_count(0)

@@ -2,13 +2,16 @@
 
 import re
 import time
+from datetime import timedelta
 
 import pytest
 from django.contrib.auth.models import User
+from django.db import connection
+from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
 from apps.mptcp import overview
-from apps.mptcp.models import Capture, Connection, Observer, Sensor
+from apps.mptcp.models import AssociationDomain, Capture, Connection, Observer, Sensor
 from apps.mptcp.services.verdicts import verdict_create
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.inventory.enrolment import device_enrol
@@ -109,6 +112,72 @@ def test_lists_show_their_rows_as_text(connections) -> None:
     assert "&lt;b&gt;.pcap" in page
     assert "1,234" in page
     assert ">branch<" in client.get("/mptcp/sites/?sort=records").text
+
+
+def test_the_live_list_is_sorted_and_filtered_and_says_which_sites_deliver_nothing(connections) -> None:
+    client = session_client("viewer")
+
+    def listed(query: str) -> list[Connection]:
+        return list(client.get(f"/mptcp/?{query}").context["listing"].page)
+
+    large, small = connections
+    assert listed("") == listed("sort=confidence") == listed("find=branch+active") == [large, small]
+    assert listed("sort=subflows") == [small, large]
+    assert listed(f"find={large.tokens[0]:08x}") == [large]
+    assert client.get("/mptcp/?sort=-coverage").context["badge"].text == "no sensors"
+    Sensor.objects.create(device=Device.objects.get(), interface="lan0", sampling_ratio=0.01)
+    AssociationDomain.objects.update(worked_at=None)
+    assert "No sensor data from branch. 2 active connections, 1 with multiple" in client.get("/mptcp/").text
+    AssociationDomain.objects.update(worked_at=timezone.now() + timedelta(hours=1))
+    assert client.get("/mptcp/").context["badge"].text == "sampling"
+
+
+def test_the_queries_of_lists_do_not_grow_with_their_rows(connections) -> None:
+    client = session_client("viewer")
+
+    def counts() -> int:
+        with CaptureQueriesContext(connection) as queries:
+            for path in ("", "connections/", "sensors/", "sites/"):
+                assert client.get(f"/mptcp/{path}").status_code == 200
+        return len(queries)
+
+    counts()
+    before = counts()
+    gateway_make("other", "lyon")
+    for engine_id in range(100, 110):
+        connections[0].pk, connections[0].engine_id = None, engine_id
+        connections[0].save()
+    assert counts() == before
+
+
+def test_a_connection_lists_its_subflows_evidence_and_block_rules(connections) -> None:
+    large, user = connections[0], user_make("ann", "operator")
+    verdict_create(connection=large, reason="<b>leak", expires_in_s=60, is_forced=False, user=user)
+    page = session_client("viewer").get(f"/mptcp/connections/{large.pk}/").text
+    assert re.findall(r'data-series="(\d)"', page)[:3] == ["0", "1", "2"]
+    assert all(text in page for text in ("MP_JOIN token", "&lt;b&gt;leak", ">blocked<", "3 subflows"))
+    assert "Unblock" not in page
+    assert "Unblock" in session_client("operator").get(f"/mptcp/connections/{large.pk}/").text
+
+
+def test_a_sensor_that_stopped_reporting_is_not_shown_as_sampling(connections, monkeypatch) -> None:
+    row = {
+        "device": "gw",
+        "device_id": 1,
+        "site": "ulm",
+        "status": "online",
+        "error": "",
+        "interface": "eth1",
+    }
+    row |= {"sampling_ratio": 0.01, "statistics": {"packet_count": 1234, "own_drop_count": "x"}}
+    rows = [{**row, "reported_at_s": time.time() + 600}, {**row, "device": "old", "reported_at_s": 1}]
+    monkeypatch.setattr("apps.mptcp.views.devices.sensor_list", lambda: rows)
+    client = session_client("viewer")
+    page = client.get("/mptcp/sensors/?find=sampling&sort=-packets").text
+    assert re.findall(r'data-key="(\w+)"', page) == ["gw"]
+    assert "1,234" in page
+    assert "Edit the sensor" not in page
+    assert ">no data<" in client.get("/mptcp/sensors/?find=old").text
 
 
 def test_the_tile_follows_sensors_and_connections(connections) -> None:
