@@ -2,12 +2,12 @@
 
 from django.urls import path
 
-from apps.wan.views import lan, lan_hosts, moved, pairs, routing, standby, tools
+from apps.wan.views import lan, lan_hosts, moved, pairs, report, routing, standby, tools
 
 urlpatterns = [
     path("", pairs.pair_list, name="wan"),
     path("sites/add/", pairs.site_add, name="wan-site-add"),
-    path("report/", pairs.report, name="wan-report-page"),
+    path("report/", report.report, name="wan-report-page"),
     path("hosts/<str:name>/", pairs.host_settings_page, name="wan-host-settings"),
     path("lan-hosts/", lan_hosts.host_list, name="wan-lan-hosts"),
     path("lan-hosts/<int:pk>/", lan_hosts.host, name="wan-lan-host"),

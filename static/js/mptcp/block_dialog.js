@@ -8,7 +8,7 @@ import { reveal } from "../tabs.js";
 /** @type {HTMLDialogElement} */
 const dialog = find("#confirm-block");
 /** @type {HTMLFormElement} */
-const form = find("form", dialog);
+const form = find("#confirm-block form");
 /** @type {HTMLElement} */
 const failure = find("#block-failure");
 

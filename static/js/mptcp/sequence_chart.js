@@ -15,7 +15,7 @@ const direction = /** @type {HTMLSelectElement | null} */ (document.getElementBy
 let figure = { data: [], layout: { yaxis: {} } };
 /** @type {number | undefined} */
 let side;
-let timer = 0;
+let isWaiting = false;
 
 /** @param {number} asked */
 const tracesOf = (asked) => figure.data.filter((trace) => trace.meta.side === asked);
@@ -70,8 +70,10 @@ async function load() {
 }
 
 function loadSoon() {
-  timer ||= setTimeout(() => {
-    timer = 0;
+  if (isWaiting) return;
+  isWaiting = true;
+  setTimeout(() => {
+    isWaiting = false;
     if (!document.hidden) load();
   }, LOAD_EVERY_MS);
 }

@@ -1,7 +1,10 @@
 """A rule from the editor to its undo, with real workers."""
 
+import re
+
 from playwright.sync_api import expect
 
+from tests.bed.pages import USER_PASSWORD, watched_page
 from tests.system.pages.looks import assert_all_looks
 
 PUBLISH = """
@@ -80,3 +83,15 @@ def test_a_rule_uses_a_nested_value(admin_page, watched, portal):
     page.locator("#rules").get_by_role("link", name="nested").click()
     expect(page.get_by_label("Condition 1 key")).to_have_value("port")
     expect(page.get_by_label("Group by nested fields")).to_have_value("details.domain")
+
+
+def test_a_viewer_tries_a_rule_without_saving_it(browser, portal):
+    with watched_page(browser, portal.url) as watched:
+        watched.log_in("vera", USER_PASSWORD, then="/automation/")
+        page = watched.page
+        page.get_by_role("link", name="Try a rule").click()
+        page.get_by_label("Event", exact=True).select_option("inventory.device_offline")
+        page.get_by_label("Action", exact=True).select_option("chains.hold_changes")
+        page.get_by_role("button", name="Start dry run").click()
+        expect(page.locator("#dry-run-result")).to_contain_text(re.compile("Matching events|no events"))
+        expect(page.get_by_role("button", name="Save")).to_have_count(0)

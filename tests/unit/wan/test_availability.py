@@ -11,11 +11,13 @@ from apps.wan.models import LinkLatest, PeerLoss, SitePair, WanLink
 from apps.wan.selectors.report import month_report
 from apps.wan.services.peer_losses import losses_settle
 from apps.wan.tasks import record_reachability
+from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.notices.models import Silence
 from tests.support.demo import failover_make, pairs_make
 from tests.support.people import session_client
+from tests.support.web import user_make
 
 pytestmark = pytest.mark.django_db
 HOURS = 4
@@ -155,3 +157,29 @@ def test_a_provider_that_returns_just_before_its_tunnel_keeps_the_blame(
 def test_sites_are_exported(pair):
     text = session_client("viewer").get("/api/v1/wan/report/export/?table=sites&format=csv").content.decode()
     assert text.splitlines()[0] == "site,availability,known_s,down_s,maintenance_s,longest_s,failure_count"
+
+
+def test_the_page_sorts_and_filters_links_and_shows_one(start):
+    for device in ("gw-a", "gw-b"):
+        silent(start, device, 600, 780)
+    client, url = session_client("viewer"), f"/wan/report/?month={start:%Y-%m}"
+
+    def listed(query):
+        return [row["link"] for row in client.get(f"{url}&{query}").context["listing"].page]
+
+    assert listed("sort=-link") == sorted(listed(""), reverse=True)
+    assert "fiber" in listed("find=fib&sort=rtt_ms_avg")
+    assert "dsl" not in listed("find=fib")
+    page = client.get(f"{url}&link=fiber").text
+    assert f"fiber in {start:%Y-%m}" in page
+    assert "3 min 00 s" in page
+    assert client.get("/wan/report/?month=x&link=x").status_code == 200
+
+
+def test_the_page_shows_a_restricted_user_only_their_sites(start, client):
+    user = user_make("ann", "viewer")
+    SiteLimit.objects.create(user=user, site=Site.objects.create(name="ulm"))
+    client.force_login(user)
+    response = client.get("/wan/report/?link=fiber")
+    assert (response.context["site_count"], list(response.context["listing"].page)) == (0, [])
+    assert "chosen" not in response.context
