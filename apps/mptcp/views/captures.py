@@ -81,9 +81,10 @@ def capture(request: HttpRequest, capture_id: int) -> HttpResponse:
         connection_search(capture=row.pk).alias(tokens_text=TOKENS_AS_TEXT).order_by("-subflow_count", "-id")
     )
     listing = listing_of(request, found, columns, find_in=FIND_IN)
+    job_id = row.job_id if row.state == CaptureState.READING else None
     context = {
         "capture": row,
-        "job": Job.objects.filter(pk=row.job_id).first() if row.state == CaptureState.READING else None,
+        "job": Job.objects.filter(pk=job_id).first() if job_id else None,
         "badge": _badge(row),
         "facts": [(name, value) for name, value in _facts(row) if value],
         "listing": listing,

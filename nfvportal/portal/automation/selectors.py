@@ -43,7 +43,8 @@ def editor_catalogue(caller: Caller) -> dict[str, Any]:
     def suggest(function: str) -> list[str]:
         return list(islice(resolve_name(function)(), MAX_SUGGESTIONS)) if function else []
 
-    can_save = has_role(caller.user, Role.OPERATOR)  # a dry run may name any action
+    # A user who can only dry-run a rule may name any action.
+    can_save = caller.user is not None and has_role(caller.user, Role.OPERATOR)
     events, actions = {}, {}
     for app in registry().manifests:
         for name, event in app.events.items():
