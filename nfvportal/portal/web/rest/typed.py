@@ -73,7 +73,7 @@ def _check_length(name: str, field: Any, value: Any) -> None:
     most = getattr(field, "max_length", None) or MAX_ITEMS
     may_have_comments = bool(value) and isinstance(value[0], str)
     if len(value) > (max(most, MAX_ITEMS) if may_have_comments else most):
-        raise InvalidInputError(name, f"must have at most {most:,} items")
+        raise InvalidInputError(name, f"must have at most {most} items")
 
 
 def _word(value: object) -> str:

@@ -20,7 +20,7 @@ class Lists(StrictSerializer):
 
 @pytest.mark.parametrize(
     ("name", "items", "limit"),
-    [("limited", [{}] * 4, "3"), ("limited", ["a"] * 10_001, "3"), ("unlimited", [1] * 10_001, "10,000")],
+    [("limited", [{}] * 4, "3"), ("limited", ["a"] * 10_001, "3"), ("unlimited", [1] * 10_001, "10000")],
 )
 def test_a_list_is_counted_before_its_items_are_validated(name, items, limit):
     serializer = Lists(data={name: items})
