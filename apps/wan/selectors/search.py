@@ -82,7 +82,7 @@ def search_reservations(user: AnyUser, text: str, limit: int) -> list[SearchHit]
     return [
         SearchHit(
             str(row),
-            f"/sites/{row.gateway.site_id}/lan/#reservations",
+            f"/sites/{row.gateway.site_id}/lan/#dhcp-reservations",
             f"At {row.gateway.site}, {row.address}, {row.mac}",
         )
         for row in within_sites(rows.select_related("gateway__site"), user, "gateway__site")[:limit]

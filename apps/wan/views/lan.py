@@ -18,7 +18,7 @@ from nfvportal.portal.overview.site_tabs import tab_url
 # Part of an address -> its section, and the tab that lists the objects.
 KINDS: Final = {
     "networks": ("wan.networks", "lan"),
-    "reservations": ("wan.dhcp_reservations", "lan#reservations"),
+    "reservations": ("wan.dhcp_reservations", "lan#dhcp-reservations"),
     "forwards": ("wan.port_forwards", "security"),
 }
 # Page -> its tab, and its fields of the LAN settings.

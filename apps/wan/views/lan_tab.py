@@ -57,7 +57,7 @@ def _leases(own: GatewayPanels) -> SitePanel:
         texts = (lease["address"], lease["name"], lease["mac"], network, left)
         rows.append([*map(Cell, texts), Cell("reserved") if lease["mac"] in reserved else action])
     return SitePanel(
-        "Leases",
+        "DHCP leases",
         ("Address", "Name", "MAC address", "Network", "Expires in", "Reservation"),
         rows,
         empty="No leases.",
@@ -84,7 +84,7 @@ def _reserved(own: GatewayPanels) -> SitePanel:
     ]
     actions = own.actions(("Add reservation", "reservations/add/"))
     return SitePanel(
-        "Reservations",
+        "DHCP reservations",
         ("Address", "Name", "MAC address", "Network"),
         rows,
         "No reservations.",

@@ -18,7 +18,7 @@ from apps.wan.selectors.pair_lines import rate_text
 from apps.wan.selectors.tools import TOOLS, outcome_of, runs_of
 from apps.wan.services.tools import tool_start
 from apps.wan.views.gateway_panels import gateway_focus, numbered_gateways
-from apps.wan.views.pair_choice import CONTROLS_SCRIPT, pair_in_focus
+from apps.wan.views.pair_choice import CONTROLS_SCRIPT, MAX_SUGGESTIONS, pair_in_focus
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import SiteBlock
 from nfvportal.portal.accounts.access import Role, has_role, role_required, within_sites
@@ -67,17 +67,14 @@ def _offered(request: HttpRequest, gateway: Device) -> dict[str, Any]:
     tunnels = Link.objects.filter(wan__pair__gateway_b=gateway, tunnel_port__isnull=False)
     uplinks = {end_at(row.link, gateway.pk).name for row in own if row.link.tunnel_port}
     uplinks.update(tunnels.filter(b__device=gateway).order_by().values_list("b__name", flat=True).distinct())
+    interfaces = set(gateway.interfaces.values_list("name", flat=True)[:MAX_SUGGESTIONS])
+    interfaces.update(each.device for each in gateway.lan_networks.all())
     return {
         "manual_page": "wan/troubleshoot.md",
         "uplinks": sorted(uplinks),
         "links": [row.link for row in own],
         "has_metered": any(row.link.monthly_gb for row in own),
-        "interfaces": sorted(
-            {
-                *gateway.interfaces.values_list("name", flat=True),
-                *(each.device for each in gateway.lan_networks.all()),
-            }
-        ),
+        "interfaces": sorted(interfaces),
         "is_admin": has_role(request.user, Role.ADMIN, by_site=True),
         "max_capture_s": MAX_CAPTURE_S,
         "runs": [_shown(run) for run in runs_of(request.user).filter(gateway=gateway)[:RUNS_SHOWN]],

@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 
 from django.http import HttpRequest
 
+from apps.wan.models.history import LanHost
 from apps.wan.selectors.lan import LanStatus
 from apps.wan.selectors.pair_lines import rate_text, size_text
 from apps.wan.services.leases import site_lease
@@ -48,20 +49,33 @@ def _top(status: LanStatus, kind: str) -> SitePanel:
     live = status.live_usage(kind)
     rates = {each["address"]: each for each in live or ()}
     volumes = {each["address"]: each for each in status.day_usage(kind)}
-    rows = [_talker(rates.get(address), volumes.get(address), kind) for address in {**rates, **volumes}]
+    talkers = {**volumes, **rates}
+    hosts = _hosts_by_address(status, list(talkers)) if kind == "hosts" else {}
+    rows = []
+    for address in {**rates, **volumes}:
+        first = _host_cells(talkers[address], hosts.get(address)) if kind == "hosts" else [Cell(address)]
+        rows.append([*first, *_amounts(rates.get(address), volumes.get(address))])
     names = ("Address", "Name") if kind == "hosts" else ("Address",)
     columns = (*names, "Download", "Upload", "Download, 24 h", "Upload, 24 h")
     warning = "The gateway has sent no recent rates." if live is None and kind == "hosts" else ""
     return SitePanel(f"Top {kind}", columns, rows, "No traffic yet.", warning=warning)
 
 
-def _talker(rate: dict[str, Any] | None, volume: dict[str, Any] | None, kind: str) -> list[Cell]:
-    known = rate or volume or {}
+def _hosts_by_address(status: LanStatus, addresses: list[str]) -> dict[str, LanHost]:
+    """Of hosts that have had the same address, the one that was seen last counts."""
+    hosts = LanHost.objects.filter(gateway=status.gateway, addresses__overlap=addresses).order_by("seen_at")
+    return {address: host for host in hosts for address in host.addresses}
+
+
+def _host_cells(talker: dict[str, Any], host: LanHost | None) -> list[Cell]:
+    """A talker with another name is a host that had the address earlier."""
+    address, name = talker["address"], talker["name"]
+    if host and name in ("", host.name):
+        return [Cell(address, host.get_absolute_url()), Cell(host.name)]
+    return [Cell(address, f"/search/?{urlencode({'q': address, 'in': 'Hosts'})}"), Cell(name)]
+
+
+def _amounts(rate: dict[str, Any] | None, volume: dict[str, Any] | None) -> list[Cell]:
     rates = (rate_text(rate[key]) if rate else "" for key in ("down_bps", "up_bps"))
     sizes = (size_text(volume[key]) if volume else "" for key in ("down_bytes", "up_bytes"))
-    address = Cell(known["address"], _host_url(known["address"]) if kind == "hosts" else "")
-    return [address, *map(Cell, (*([known["name"]] if kind == "hosts" else []), *rates, *sizes))]
-
-
-def _host_url(address: str) -> str:
-    return f"/search/?{urlencode({'q': address, 'in': 'Hosts'})}"
+    return [Cell(text) for text in (*rates, *sizes)]

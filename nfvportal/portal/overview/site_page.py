@@ -108,7 +108,7 @@ def site_response(
         "tabs": [(each, tab_url(site.pk, each.name, focus=focus)) for each in tabs.values()],
         "address": tab_url(site.pk, name, focus=focus) if request.method == "POST" else "",
         "fragments": fragment_targets(site, tabs) if name == SUMMARY else {},
-        "crumbs": [] if name == SUMMARY else [(str(site), site.get_absolute_url())],
+        "crumbs": [("Sites", "/sites/")],
         "manual_page": content.wish("manual_page", "sites.md"),
         "failed_apps": failed_apps,
         "blocks": content.html,

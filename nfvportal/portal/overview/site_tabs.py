@@ -33,7 +33,7 @@ TAKEN_NAMES: Final = frozenset({"", "edit", "remove", "timeline", "explain", "fi
 FORMER_FRAGMENTS: Final = {
     "wan": ("wan", ""),
     "networks": ("lan", ""),
-    "dhcp": ("lan", "leases"),
+    "dhcp": ("lan", "dhcp-leases"),
     "firewall": ("security", ""),
     "usage": ("traffic", "top-hosts"),
     "links": ("devices", "links"),

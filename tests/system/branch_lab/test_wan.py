@@ -53,7 +53,7 @@ def rows(page: Page, link: str) -> Locator:
 
 def open_tab(page: Page, title: str) -> None:
     page.get_by_role("navigation", name="Site", exact=True).get_by_role("link", name=title).click()
-    expect(page).to_have_title(re.compile(f"^{title}"))
+    expect(page).to_have_title(re.compile(f" {title} "))
     page.wait_for_load_state()
 
 

@@ -188,6 +188,9 @@ def test_a_backup_headquarters_shares_the_branchs_settings(admin):
     first, backup = pairs_of()["shop"], pairs_of()["shop-dc"]
     assert (first.rank, backup.rank, first.internet) == (1, 2, backup.internet)
     assert set(first.subnets.values()) == set(backup.subnets.values())
+    summary = page_of(admin, tabs=["summary"])
+    assert all(text in summary for text in ('data-live-pair="shop"', 'href="?focus=shop-dc"', "WAN links"))
+    assert "Settings of shop-dc" in admin.get(f"/sites/{device('shop-gw').site_id}/wan/?focus=shop-dc").text
     assert [link.tunnel.underlay for link in backup.links] == ["wan1", "wan2"]
     assert pairs_of("dc-gw")["shop-dc"].internet.mode == "headquarters"
     assert [each.name for each in lan_of("dc-gw").forwards] == ["camera@shop-dc"]

@@ -205,3 +205,20 @@ def test_an_option_that_a_kernel_lacks_has_a_warning_before_it_is_enabled(
     )
     assert "QoS cannot work" not in page
     assert "QoS for Internet traffic" not in page, "only the branch needs it"
+
+
+def test_a_rejected_standby_shows_its_error_and_input_on_the_tab_devices(pair: SitePair) -> None:
+    form = {"does": "add", "addresses": "<nonsense>"}
+    page = session_client("admin").post("/wan/gateways/gw-a/change/", form).text
+    assert all(text in page for text in ("&lt;nonsense&gt;</textarea>", "field-error", "<details open>"))
+    assert f'data-address="/sites/{pair.gateway_a.site_id}/devices/"' in page
+
+
+def test_each_gateway_of_a_site_has_its_own_blocks(viewer: Client, pair: SitePair) -> None:
+    Device.objects.create(name="gw-z", site=pair.gateway_a.site, kind="gateway", roles=["wan.gateway"])
+    client = session_client("admin")
+    for tab in TABS:
+        ids = re.findall(r' id="([^"]+)"', _tab(client, pair.name, tab))
+        assert len(ids) == len(set(ids)), tab
+    page = viewer.get("/wan/gateways/gw-z/tools/", follow=True).text
+    assert page.index("Tools on gw-z") < page.index("Tools on gw-a")
