@@ -38,6 +38,7 @@ from apps.chains.services.deployment_requests import (
     deployment_request,
     deployment_state,
 )
+from apps.chains.services.deployments import ChainBusyError, removal_begin, removal_finish
 from apps.chains.services.nf_types import (
     declared_fields,
     is_discovered,
@@ -48,7 +49,7 @@ from apps.chains.services.nf_types import (
     nf_type_update,
 )
 from apps.chains.services.rule_sets import override_delete, override_save, rule_set_delete, rule_set_save
-from apps.chains.services.setting_alarms import matching_by_name
+from apps.chains.services.setting_alarms import LIVE, naming_networks
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import parse_flag
@@ -310,6 +311,7 @@ class Chains(Section):
     loses = "versions, plans and measurements"
     labels = {"nfs": "Network functions"}
     address_fields = ("match", "nfs")
+    learned = ("deployed",)
 
     def rows(self) -> QuerySet[Chain]:
         """Return all chains but the managed ones, which follow from their owners' configuration."""
@@ -363,6 +365,20 @@ class Chains(Section):
             raise InvalidInputError("", "is deployed: apply `deployed: false` first, then prune")
         chain_delete(name=row.name, actor=self.actor)
 
+    def undo_creation(self, row: Chain) -> None:
+        """Take a chain off its devices at once, because the same revert may remove its attachment point."""
+        try:
+            if deployment := removal_begin(chain=row, actor=self.actor):
+                removal_finish(deployment)
+                self.warnings.append(f"The traffic of {row.name} will no longer pass its functions.")
+        except ChainBusyError as error:
+            raise InvalidInputError("", str(error)) from error
+        chain_delete(name=row.name, actor=self.actor)
+
+    def reverted(self, row: Chain, values: Data) -> Data:
+        """Also deploy the former definition, if the current one is live or requested."""
+        return values if "deployed" in values else self.readdressed(row, values)
+
     def schema(self) -> Data:
         """Also allow one port, and ranges."""
         schema = object_schema(self)
@@ -390,9 +406,7 @@ class Chains(Section):
     def follow_rename(self, section: str, old: Data, name: str) -> list[Edit]:
         """Refuse to take a network out of a live chain, which could follow only with its next deployment."""
         if section == "wan.networks" and (chains := _chains_left(old["gateway"], old["name"], name.lower())):
-            raise InvalidInputError(
-                "name", f"Add this name to the match of the chain {chains[0]}, and apply that first."
-            )
+            raise InvalidInputError("name", f"Add this name to the chain {chains[0]}, and apply that first.")
         return []
 
     @classmethod
@@ -421,8 +435,10 @@ class Chains(Section):
 
 
 def _chains_left(gateway: str, old: str, new: str) -> list[str]:
-    """Return the live chains that match a gateway's network by its old name only."""
+    """Return the live chains whose match or NFs name a gateway's network by its old name only."""
     ids = list(Device.objects.filter(name=gateway).values_list("pk", flat=True))
-    rows = matching_by_name().filter(device_ids__classifier__in=ids)
-    names = {row.chain.name: row.plan.content["match"]["networks"] for row in rows}
-    return [chain for chain, networks in names.items() if old in networks and new not in networks]
+    return [
+        row.chain.name
+        for row, *lists in naming_networks(LIVE.filter(device_ids__classifier__in=ids))
+        if any(old in names and new not in names for names in lists)
+    ]

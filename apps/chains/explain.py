@@ -20,7 +20,7 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets import packet as frames
 from apps.chains.engine.plane.return_path import direction_of, functions_back, opposite_of
-from apps.chains.mapping import planned_chain
+from apps.chains.mapping import planned_chain, with_plain_params
 from apps.chains.models import AttachmentPoint, Chain, Deployment, ManagedChain, NfType
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
 from apps.chains.specs import CLASSIFIER_ROLE
@@ -141,7 +141,8 @@ def _run_chain(
         raise InvalidInputError(
             "active", f"names epoch {epoch} of path {number}, which is not deployed there"
         )
-    name, chain = row.chain.name, planned_chain(row.plan)
+    implementations = dict(NfType.objects.values_list("slug", "implementation"))
+    name, chain = row.chain.name, with_plain_params(planned_chain(row.plan), row.plan, implementations)
     url = "" if known.is_restricted else reverse("chain", args=[name])
     message = f"Takes the return path of chain {name}." if is_return else f"Enters chain {name}."
     if ManagedChain.objects.filter(chain=row.chain, skips_site_chain=True).exists():
@@ -149,7 +150,6 @@ def _run_chain(
     for other in Chain.objects.filter(path__in={direction_of(each)[0] for each in skipped} - {number}):
         message += f" Skips {other.name}, which matches too but has less precedence."
     yield Inspection([Step("inspection", "chain", name, message, url=url)], packet)
-    implementations = dict(NfType.objects.values_list("slug", "implementation"))
     for nf in [chain.nfs[at] for at in functions_back(chain)] if is_return else chain.nfs:
         implementation = implementations.get(nf.type, "")
         if implementation in HEADER_ONLY:

@@ -16,6 +16,7 @@ from apps.chains.engine.plane.shim import PATH_MAX
 from apps.chains.engine.streams.profile import with_reassembly
 from apps.chains.formats.definition import Definition, KnownType, chain_of
 from apps.chains.formats.device_spec import ApplianceSpec
+from apps.chains.formats.named_params import networks_named, resolved_params
 from apps.chains.formats.plan_json import (
     chain_from_json,
     node_from_json,
@@ -116,15 +117,29 @@ def rule_of(chain: Chain, plan: Plan) -> Rule:
         chain.path or PATH_MAX + 1,
         is_managed=managed is not None,
         is_stacked=managed is not None and not managed.skips_site_chain,
-        site_networks=_networks_at(plan) if "networks" in content.get("match", {}) else {},
+        site_networks=networks_at(plan) if "networks" in content.get("match", {}) else {},
     )
 
 
-def _networks_at(plan: Plan) -> dict[str, list[str]]:
-    """An installed plan knows its classifier also after a rename."""
+def named_networks(chain: EngineChain, types: Mapping[str, str]) -> set[str]:
+    """Return the networks that the parameters of a chain's NFs name. ``types``: implementations by slug."""
+    return {name for nf in chain.nfs for name in networks_named(types.get(nf.type, ""), nf.params)}
+
+
+def with_plain_params(chain: EngineChain, plan: Plan, types: Mapping[str, str]) -> EngineChain:
+    """Return a plan's chain with the parameters that its NFs get: with today's prefixes in place of names."""
+    networks = networks_at(plan) if named_networks(chain, types) else {}
+    nfs = (
+        replace(nf, params=resolved_params(types.get(nf.type, ""), nf.params, networks)) for nf in chain.nfs
+    )
+    return replace(chain, nfs=tuple(nfs))
+
+
+def networks_at(plan: Plan) -> dict[str, list[str]]:
+    """Return the networks at a plan's attachment point. An installed plan knows its device also after a rename."""
     ids = Deployment.objects.filter(plan=plan, is_installed=True).values_list("device_ids", flat=True).first()
     device = Device.objects.filter(
-        **{"pk": ids[CLASSIFIER]} if ids else {"name": plan.content["attachment"]}
+        **{"pk": ids[CLASSIFIER]} if ids else {"name": plan.content.get("attachment", "")}
     ).first()
     return network_prefixes(device) if device else {}
 

@@ -486,6 +486,30 @@ class ChainMinute(models.Model):
         return f"{self.chain} at {self.minute:%H:%M}"
 
 
+class ChainDrop(models.Model):
+    """A connection that an NF has dropped. ``packet_count`` counts only the packets that were sampled."""
+
+    chain = models.ForeignKey(Chain, on_delete=models.CASCADE, related_name="+", db_index=False)
+    site = models.ForeignKey("inventory.Site", on_delete=models.CASCADE, related_name="+", db_index=False)
+    at = models.DateTimeField()
+    nf = models.CharField(max_length=63)
+    source = models.CharField(max_length=45)
+    destination = models.CharField(max_length=45)
+    service = models.CharField(max_length=20)
+    packet_count = models.BigIntegerField()
+
+    class Meta:
+        constraints = [
+            models.UniqueConstraint(
+                fields=["chain", "source", "destination", "service", "nf"], name="chain_drop_once"
+            )
+        ]
+        indexes = [models.Index(fields=["site", "-at"], name="chain_drop_by_site")]
+
+    def __str__(self) -> str:
+        return f"{self.source} to {self.destination} {self.service}"
+
+
 class ChangeHold(models.Model):
     """While a hold has not expired, no chain is deployed, rolled back, scaled or undeployed."""
 

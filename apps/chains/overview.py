@@ -33,6 +33,8 @@ def tile() -> Tile:
     servers = devices_with_role(SERVER_ROLE).aggregate(
         total=Count("pk"), online=Count("pk", filter=Q(status=DeviceStatus.ONLINE))
     )
+    if not servers["total"] and not Chain.objects.exists():
+        return Tile("idle", "no chains")
     rates_pps = [row["measured_pps"] for row in live if row["measured_pps"] is not None]
     p99s_us = [row["latency_us_p99"] for row in live if row["latency_us_p99"] is not None]
     metrics = [

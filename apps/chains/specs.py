@@ -48,7 +48,14 @@ from apps.chains.formats.device_spec import (
 from apps.chains.formats.path_layout import Layout, layout_of
 from apps.chains.formats.plan_json import profile_to_json
 from apps.chains.mapping import FABRIC as FABRIC
-from apps.chains.mapping import instance_name, planned_chain, planned_routes, planned_table, rule_of
+from apps.chains.mapping import (
+    instance_name,
+    planned_chain,
+    planned_routes,
+    planned_table,
+    rule_of,
+    with_plain_params,
+)
 from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deployment, NfType, ServerReport
 from apps.chains.rule_specs import RuleParameters
 from apps.chains.split_specs import pool_params, split_spec
@@ -64,6 +71,7 @@ from nfvportal.portal.inventory.standby import active_ids
 CLASSIFIER_ROLE: Final = "chains.classifier"
 SERVER_ROLE: Final = "chains.server"
 SWITCH_ROLE: Final = "chains.switch"
+SURICATA_ROLE: Final = "chains.suricata"
 # The first agent with routed mode, fail-open and link-state propagation.
 ATTACHMENTS_SINCE: Final = (0, 5)
 REASSEMBLY_SINCE: Final = (0, 7)
@@ -74,7 +82,7 @@ STANDBY_SINCE = OTHER_INTERFACES_SINCE = SEGMENTS_SINCE = (0, 11)
 TRACKING_SINCE = STEERING_SINCE = (0, 12)
 _PARAMETERS_SINCE: Final = {
     **dict.fromkeys(("blocks_quic", "checks_backends", "collector", "drop_rules", "drop_severity"), (0, 11)),
-    **dict.fromkeys(("bypass", SPREADS), (0, 12)),
+    **dict.fromkeys(("bypass", "sources", SPREADS), (0, 12)),
 }
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
@@ -388,6 +396,11 @@ def switch_words(device: Device, spec: Spec | None) -> Words:
     return Words(f"Fabric switch with {len(groups)} multicast group{pluralize(groups)}")
 
 
+def suricata_spec(device: Device) -> dict[str, Any]:
+    """Return the spec of ``chains.suricata``, which has no settings."""
+    return {}
+
+
 def traffic_spec(device: Device) -> dict[str, Any] | None:
     """Return the spec of ``chains.traffic``, for the devices of the demo."""
     spec = TRAFFIC.get(device.name)
@@ -469,7 +482,7 @@ def _directions(
 ) -> Iterator[Installed]:
     """Yield a deployment's way there, and its way back if it has one. ``local``: as for ``layout_of``."""
     chain, path = planned_chain(row.plan), row.chain.path or 0
-    nfs = nf_settings(chain, row.appliances, types)
+    nfs = nf_settings(with_plain_params(chain, row.plan, types), row.appliances, types)
     names = tuple(nf.name for nf in chain.nfs)
     forward = planned_table(row.plan)
     split = split_spec(row.plan, chain, is_current=is_current)

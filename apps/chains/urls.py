@@ -3,7 +3,7 @@
 from django.urls import path
 
 from apps.chains import rule_set_views
-from apps.chains.views import catalogue, chain, demo, devices, index, placement, plan, rollout
+from apps.chains.views import catalogue, chain, demo, devices, index, placement, plan, rollout, security_tasks
 
 urlpatterns = [
     path("", index.index, name="chains"),
@@ -11,6 +11,10 @@ urlpatterns = [
     path("catalogue/", catalogue.catalogue, name="chain-catalogue"),
     path("placement/", placement.placement, name="chain-placement"),
     # Two segments, so that these hide no chain's page.
+    path("tasks/block-websites/", security_tasks.block_websites, name="chain-block-websites"),
+    path(
+        "tasks/intrusion-prevention/", security_tasks.intrusion_prevention, name="chain-intrusion-prevention"
+    ),
     path("fabric/devices/", devices.devices, name="chain-devices"),
     path("appliances/all/", devices.appliances, name="chain-appliances"),
     path("appliances/add/", devices.appliance, name="chain-appliance-add"),

@@ -47,6 +47,8 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "softflowd": ("softflowd", "the export of flow records is not tested"),
     "ovs-vswitchd": ("openvswitch-switch", "steering over OpenFlow is not tested against a real switch"),
     "nginx": ("nginx-light", "the TLS proxy of an installed portal is not tested"),
+    "gtlsclient": ("ngtcp2-client", "HTTP/3 is not tested"),
+    "gtlsserver": ("ngtcp2-server", "HTTP/3 is not tested"),
     "keepalived": ("keepalived", "standby gateways are not tested"),
     "conntrackd": ("conntrackd", "connections are not tested through a takeover"),
     "bird": ("bird2", "BGP on gateways is not tested"),

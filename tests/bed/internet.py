@@ -7,9 +7,11 @@
 ``net`` has no default route, and the portal has none either.
 """
 
+import sys
 from contextlib import contextmanager
+from pathlib import Path
 
-from tests.bed.agents import FROM_ARCHIVE, with_numba
+from tests.bed.agents import with_numba, with_packages
 from tests.bed.network import LANS, SITES, Host, add_machines, connect_management, inside, ip, nft, wire
 from tests.bed.portal import INTERNET_TARGETS
 from tests.bed.processes import run
@@ -78,7 +80,7 @@ def shop_company(bed, sites=("b1", "b2")):
     for site in sites:
         command = operator.add_site(name=site, **common, **forms[site])
         operator.change_pair(site, **RELAXED | {"hold_max_s": 3})
-        bed.enrol(f"{site}-gw", command, *((*FROM_ARCHIVE, *with_numba()) if site == "b2" else ()))
+        bed.enrol(f"{site}-gw", command, *(with_packages(Path(sys.executable)) if site == "b2" else ()))
     operator.wait_up()
 
 

@@ -13,7 +13,7 @@ from apps.chains.services.chains import chain_create
 from apps.chains.services.deployments import deployment_activate, deployment_begin, deployment_finish
 from apps.chains.services.plans import plan_make
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.desired_states import desired_state_applied, marked_reconcile
+from nfvportal.portal.inventory.desired_states import desired_state_applied, devices_mark, marked_reconcile
 from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
 
 Body = dict[str, Any]
@@ -52,6 +52,7 @@ def fabric_make() -> dict[str, Device]:
             name=name, site=site, kind="server", roles=[role], status="online", capabilities={"cores": 4}
         )
         Interface.objects.create(device=devices[name], name="fabric", mac=f"02:00:00:00:00:{number:02x}")
+    devices_mark(each.pk for each in devices.values())
     return devices
 
 

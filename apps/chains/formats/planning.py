@@ -22,6 +22,7 @@ from apps.chains.engine.proof.differential import Difference, TimedFrame, run_se
 from apps.chains.engine.proof.synthetic_nf import synthetic_nfs
 from apps.chains.formats.chain_file import ChainFile
 from apps.chains.formats.definition import KnownType, chain_of, settings_check
+from apps.chains.formats.named_params import resolved_params
 from apps.chains.formats.plan_json import (
     JsonObject,
     answer_to_json,
@@ -124,7 +125,9 @@ def plan_verify(
 
     def make_nfs() -> list[NetworkFunction]:
         return [
-            make_nf(implementation, nf.params) if implementation in MAKERS else played
+            make_nf(implementation, resolved_params(implementation, nf.params, {}))
+            if implementation in MAKERS
+            else played
             for (nf, implementation), played in zip(kinds, synthetic_nfs(chain), strict=True)
         ]
 

@@ -8,7 +8,7 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.plane.return_path import functions_back
 from apps.chains.formats.connections import OpenConnections
-from apps.chains.mapping import planned_chain, rule_of
+from apps.chains.mapping import planned_chain, rule_of, with_plain_params
 from apps.chains.models import NfType, Plan
 from apps.chains.selectors.attachments import classifier_of_plan, deployments_beside
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
@@ -26,7 +26,7 @@ class _Direction:
 
     def __init__(self, plan: Plan, others: Iterable[Plan], *, is_return: bool) -> None:
         types = dict(NfType.objects.values_list("slug", "implementation"))
-        chain, own = planned_chain(plan), rule_of(plan.chain, plan)
+        chain, own = with_plain_params(planned_chain(plan), plan, types), rule_of(plan.chain, plan)
         ranked = [
             (rule.rank, each is plan, read_match(Settings(match, "match", MATCH_FIELDS)))
             for each in (plan, *others)

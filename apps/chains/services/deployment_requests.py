@@ -16,7 +16,8 @@ from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentReque
 from apps.chains.selectors.attachments import classifier_for, server_statuses, servers_reached
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.nf_reports import params_check, servers_lacking
-from apps.chains.selectors.rule_sets import empty_rule_sets
+from apps.chains.selectors.readiness import DEPLOY as DEPLOY
+from apps.chains.selectors.readiness import missing_preparation
 from apps.chains.services.analysis import types_of
 from apps.chains.services.apply_job import plan_apply
 from apps.chains.services.chains import Actor
@@ -32,7 +33,6 @@ from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import JobHandle
 from nfvportal.portal.jobs.services import job_start
 
-DEPLOY: Final = "chains.deploy"
 REMOVE: Final = "chains.remove"
 REASON: Final = "configuration"
 TYPE_REPORTS_SINCE: Final = (0, 7)
@@ -142,7 +142,7 @@ def _start(request: DeploymentRequest) -> Job | None:
         return None
     if request.is_deployed and (not are_devices_connected(chain) or awaits_types(chain)):
         return None
-    if request.is_deployed and empty_rule_sets(nf["params"] for nf in chain.definition["nfs"]):
+    if request.is_deployed and missing_preparation(definition_of(chain)):
         return None
     job = job_start(
         kind=DEPLOY if request.is_deployed else REMOVE,

@@ -5,7 +5,7 @@ import uuid
 from typing import Any, Final
 
 from apps.chains.formats.planning import plan_verify, random_packets
-from apps.chains.mapping import planned_chain, planned_root
+from apps.chains.mapping import planned_chain, planned_root, with_plain_params
 from apps.chains.models import Chain, ChainPlacement, NfType, Plan
 from apps.chains.services.deployment_requests import awaits_types
 from apps.chains.services.plans import plan_make
@@ -51,6 +51,7 @@ def verify_run(job: JobHandle) -> dict[str, Any]:
     if plan is None:
         raise InvalidInputError("plan", "must be a plan that exists")
     chain, types = planned_chain(plan), dict(NfType.objects.values_list("slug", "implementation"))
+    chain = with_plain_params(chain, plan, types)
     packets = random_packets(chain, VERIFY_PACKETS, plan.pk)
     job.progress(0.1, f"sending {len(packets)} packets through the sequential chain and the plan")
     implementations = [types.get(nf.type, "") for nf in chain.nfs]

@@ -3,17 +3,19 @@
 from collections.abc import Iterator
 from typing import Final
 
+from django.db import transaction
 from django.db.models import Q, QuerySet
 
 from apps.chains.coverage import bridging_conflict
 from apps.chains.engine.plane.compile import CLASSIFIER
-from apps.chains.mapping import rule_of
+from apps.chains.mapping import named_networks, networks_at, planned_chain
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, NfType
 from apps.chains.selectors.hidden_sources import hidden_source_warnings
 from apps.chains.services.alarms import key_of
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report
+from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import Device
 
 KINDS: Final = (
@@ -30,10 +32,15 @@ TRANSPARENT: Final = AttachmentPoint.objects.filter(
 )
 
 
-def matching_by_name() -> QuerySet[Deployment]:
-    """Return the live deployments whose match names networks."""
-    rows = LIVE.filter(plan__content__match__has_key="networks")
-    return rows.select_related("chain__managed", "plan")
+def naming_networks(rows: QuerySet[Deployment] = LIVE) -> Iterator[tuple[Deployment, set[str], set[str]]]:
+    """Yield the deployments that name networks, with the names in the match and those in the NFs' parameters."""
+    types = dict(NfType.objects.values_list("slug", "implementation"))
+    is_likely = Q(plan__content__match__has_key="networks") | Q(plan__inputs__nfs__icontains="network")
+    for row in rows.filter(is_likely).select_related("chain__managed", "plan"):
+        matched = set(row.plan.content.get("match", {}).get("networks", ()))
+        named = named_networks(planned_chain(row.plan), types)
+        if matched or named:
+            yield row, matched, named
 
 
 def settings_check() -> None:
@@ -54,10 +61,15 @@ def _report_modes() -> Iterator[tuple[str, str]]:
 
 
 def _report_networks() -> Iterator[tuple[str, str]]:
-    for row in matching_by_name():
-        if missing := rule_of(row.chain, row.plan).missing_networks:
+    for row, matched, named in naming_networks():
+        if named:  # a renumbering marks only the gateway, not a separate server
+            with transaction.atomic():
+                devices_mark(set(row.device_ids.values()) - {row.device_ids[CLASSIFIER]})
+        if missing := sorted((matched | named) - networks_at(row.plan).keys()):
             name, key = row.chain.name, key_of(row.chain)
-            words = f"Its attachment point has no network {', '.join(missing)}. Correct the match, and apply the chain."
+            words = (
+                f"Its attachment point has no network {', '.join(missing)}. Correct the chain, and apply it."
+            )
             alarm_report(kind=NETWORK_MISSING, key=key, subject=name, words=words, data={"chain": name})
             yield NETWORK_MISSING, key
 

@@ -19,6 +19,7 @@ from apps.chains.selectors import chain_rate, hop_list, latency_point
 from apps.chains.services.alarms import silence_check, slo_check
 from apps.chains.services.announcements import LIST_TOPIC, topic_of
 from apps.chains.services.calibration import RECENT_KEPT
+from apps.chains.services.drops import drops_store
 from apps.chains.services.failover import failover_trigger
 from apps.chains.services.losses import loss_check
 from apps.chains.services.nf_views import views_refresh
@@ -68,6 +69,7 @@ def server_samples_ingest(*, device_id: int, columns: Columns) -> int:
             update_fields=["device_name", "at", "counters", "recent"],
         )
         stored += len(hops)
+        drops_store(chain, epoch, told)
         if is_shown:
             silence_check(chain, device_id, hops, known)
             for topic in followed([topic_of(chain.name)]):

@@ -15,6 +15,8 @@ LATENCY_MAX_US: Final = 3.6e9
 BINS: Final = 32
 _NAME = re.compile(r"[A-Za-z0-9._/-]{0,200}")
 
+_DROP = re.compile(r"([0-9a-f.:]{2,45} ){2}[a-z0-9]{1,6}(:[0-9]{1,5})?")
+
 REFUSED = Counter(
     "nfvportal_chains_rows_refused", "Sample rows rejected because a value is out of range", ["role"]
 )
@@ -40,6 +42,17 @@ def _views(value: object) -> bool:
     )
 
 
+def _drops(value: object) -> bool:
+    return isinstance(value, list) and len(value) <= 32 and all(map(_is_drop, value))
+
+
+def _is_drop(entry: object) -> bool:
+    match entry:
+        case [str(source), str(destination), str(service), int(packets)]:
+            return bool(_DROP.fullmatch(f"{source} {destination} {service}")) and 0 < packets < 2**31
+    return False
+
+
 _count, _latency = count(0, COUNT_MAX), number(0, LATENCY_MAX_US)
 _text, _message = text(_NAME), text(re.compile(r".{0,500}", re.DOTALL))
 _KEY: Final = {"at_s": number(0, math.inf), "path": count(1, PATH_MAX), "epoch": count(0, 2**31 - 1)}
@@ -52,6 +65,7 @@ SERVER_OPTIONAL: Final = {
     "nf_counters": _nf_counters,
     "nf_error": _message,
     "views": _views,
+    "drops": _drops,
     **dict.fromkeys(SERVER_COUNTS, _count),
     "service_us_p50": _latency,
     "latency_us_p50": _latency,

@@ -22,7 +22,6 @@ SITE_PARTS: Final = (
     _part("Security", "security:rules", 430),
     _part("Security", "security:forwards", 440),
     _part("Security", "security:helpers", 450),
-    _part("Security", "security:log", 490),
     _part("Traffic", "pair_choice:choice", 505),
     _part("Traffic", "qos:qos", 510),
     _part("Traffic", "usage:usage", 530),

@@ -2,21 +2,21 @@
 
 from collections.abc import Iterator, Sequence
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any
 
-from django.db.models import Count, Max, Min, Q, QuerySet, Sum
+from django.db.models import Count, Max, Min, Q, Sum
 from django.template.defaultfilters import pluralize
 from django.utils import timezone
 
 from apps.wan.engine.zones import PRESET_DENIALS, rule_key, rules_of
-from apps.wan.models.history import DeniedConnection
+from apps.wan.models.history import DeniedConnection, LanHost
 from apps.wan.selectors.lan import LanStatus
-from nfvportal.plugins import Cell, Finding, Period, SitePanel
-from nfvportal.portal.inventory.models import Site
+from nfvportal.plugins import Cell, Drop, Finding, Period
+from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.web.pages.durations import duration_text
 
 ENTRIES_SHOWN, MAX_RULES, EXAMPLES_SHOWN = 50, 10, 3
-LOG_COLUMNS: Final = ("Last", "Source", "Destination", "Service", "Packets", "Denied by")
 
 
 def of_host(addresses: Sequence[str]) -> Q:
@@ -45,23 +45,38 @@ def age_text(at_s: float) -> str:
     return f"{duration_text(timedelta(seconds=timezone.now().timestamp() - at_s))} ago"
 
 
-def log_panel(title: str, entries: QuerySet[DeniedConnection], *, is_recorded: bool = True) -> SitePanel:
-    """Return the newest of some entries as a table."""
-    columns = ("at", "source", "destination", "service", "packet_count", "rule")
-    rows = [
-        [Cell(each) for each in (age_text(at.timestamp()), *connection, f"{count:,}", rule)]
-        for at, *connection, count, rule in entries.values_list(*columns)[:ENTRIES_SHOWN]
+def site_drops(site: Site, user: AnyUser, addresses: Sequence[str]) -> list[Drop]:
+    """Return the newest connections that zones and their rules have denied."""
+    del user  # who may see the site may see these
+    entries = DeniedConnection.objects.filter(gateway__in=list(site.devices.values_list("pk", flat=True)))
+    entries = entries.filter(of_host(addresses)) if addresses else entries
+    return [
+        Drop(
+            each.at.timestamp(),
+            each.source,
+            each.destination,
+            each.service,
+            each.packet_count,
+            Cell(each.rule),
+        )
+        for each in entries[:ENTRIES_SHOWN]
     ]
-    more = f" These are the newest {ENTRIES_SHOWN}; the API lists all." if len(rows) == ENTRIES_SHOWN else ""
-    return SitePanel(
-        title,
-        LOG_COLUMNS,
-        rows,
-        "No denied connections."
-        if is_recorded
-        else "Denied connections are logged only while usage is recorded.",
-        note=f"Drops by a chain or by the firewall towards providers are not listed.{more}",
-    )
+
+
+def host_names(site: Site, user: AnyUser, addresses: Sequence[str]) -> dict[str, Cell]:
+    """Return the hosts with some addresses. Of several that have had one, the last seen counts."""
+    del user
+    hosts = LanHost.objects.filter(gateway__site=site, addresses__overlap=list(addresses)).order_by("seen_at")
+    return {
+        address: Cell(host.name or address, host.get_absolute_url())
+        for host in hosts
+        for address in host.addresses
+    }
+
+
+def records_hosts(device: Device) -> bool:
+    """Whether a device is no gateway, or one that records usage."""
+    return "wan.gateway" not in device.roles or LanStatus(device).counts_usage
 
 
 def denial_findings(site: Site, period: Period, addresses: Sequence[str]) -> Iterator[Finding]:

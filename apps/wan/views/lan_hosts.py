@@ -10,9 +10,8 @@ from django.shortcuts import get_object_or_404, render
 
 from apps.wan.engine.zones import TRUSTED
 from apps.wan.forms.suggested import BlockHostForm, UnblockHostForm
-from apps.wan.models.history import DeniedConnection, LanHost
+from apps.wan.models.history import LanHost
 from apps.wan.models.lan import LanNetwork
-from apps.wan.selectors.firewall import log_panel, of_host
 from apps.wan.selectors.lan_hosts import (
     host_usage,
     hosts_of,
@@ -26,6 +25,7 @@ from apps.wan.services.leases import site_lease
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.config.changes.pages import change_page
+from nfvportal.portal.overview.drop_log import drop_log
 from nfvportal.portal.overview.site_blocks import panel_block
 from nfvportal.portal.overview.site_page import host_panels
 from nfvportal.portal.overview.site_tabs import tab_url
@@ -60,9 +60,7 @@ def host(request: HttpRequest, pk: int) -> HttpResponse:
     gateway, site = row.gateway, row.gateway.site
     site_lease(site)
     network = network_of(row, gateway.lan_networks.all())
-    denied = log_panel(
-        "Blocked connections", DeniedConnection.objects.filter(of_host(row.addresses), gateway=gateway)
-    )
+    denied = drop_log("Blocked connections", site, request.user, row.addresses or [row.key])
     others, failed_apps = host_panels(site, request.user, row.addresses)
     shown = {
         "host": row,

@@ -7,8 +7,8 @@ from django.http import HttpRequest
 
 from apps.wan.engine.zones import ZoneRule, rules_of
 from apps.wan.formats.lan_spec import HELPERS
-from apps.wan.models.history import DeniedConnection, LanHost
-from apps.wan.selectors.firewall import age_text, log_panel, rule_hits
+from apps.wan.models.history import LanHost
+from apps.wan.selectors.firewall import age_text, rule_hits
 from apps.wan.views.gateway_panels import GatewayPanels, gateway_panels, status_row
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.inventory.models import Site
@@ -37,11 +37,6 @@ def forwards(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
 def helpers(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
     """Yield the connection helpers."""
     return gateway_panels(request, site, _helpers)
-
-
-def log(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
-    """Yield the denied connections."""
-    return gateway_panels(request, site, _log)
 
 
 def _rules(own: GatewayPanels) -> SitePanel:
@@ -75,11 +70,6 @@ def _rules(own: GatewayPanels) -> SitePanel:
         warning=doubt if rules else "",
         actions=own.actions(edit, ("Select a policy", "settings/policy/")),
     )
-
-
-def _log(own: GatewayPanels) -> SitePanel:
-    entries = DeniedConnection.objects.filter(gateway=own.gateway)
-    return log_panel("Firewall log", entries, is_recorded=own.status.counts_usage)
 
 
 def _remark(own: GatewayPanels, rule: ZoneRule, sites: set[str]) -> str:

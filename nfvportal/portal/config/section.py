@@ -51,12 +51,14 @@ class Edit:
         pk: ``None`` creates the object.
         values: the fields to set; ``None`` deletes it.
         seen: the values on which the request is based. If one that it would overwrite differs, that is a conflict.
+        is_undo: a deletion that reverts the object's creation.
     """
 
     section: str
     pk: Any
     values: Data | None
     seen: Data = dataclasses.field(default_factory=dict)
+    is_undo: bool = False
 
 
 class Section:
@@ -161,6 +163,14 @@ class Section:
             InvalidInputError: it cannot be deleted now.
         """
         raise NotImplementedError
+
+    def undo_creation(self, row: Any) -> None:
+        """Delete an object for a revert. Override it to end first what makes ``delete`` refuse."""
+        self.delete(row)
+
+    def reverted(self, row: Any, values: Data) -> Data:
+        """Return the values of the edit that gives an object its former ``values`` back."""
+        return values
 
     def represent(self, row: Any) -> Data:
         """Return an object as plain data, without a query. Secrets are in clear; the engine hides them."""

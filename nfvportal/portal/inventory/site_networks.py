@@ -68,6 +68,13 @@ def denied_sources(device: Device) -> list[str]:
     return sorted({each for app in apps for each in resolve_name(app.denied_sources)(device)})
 
 
+def records_hosts(device: Device) -> bool:
+    """Whether no app forbids recording what the hosts behind a device do."""
+    return all(
+        resolve_name(app.records_hosts)(device) for app in registry().apps.values() if app.records_hosts
+    )
+
+
 def _networks() -> Iterator[_Network]:
     rows = Interface.objects.order_by().exclude(addresses=[])
     for site, addresses, is_learned in rows.values_list("device__site", "addresses", "is_learned"):

@@ -20,6 +20,7 @@ _HERE: Final = "nfvportal.portal.overview"
 CORE_PARTS: Final = (
     SitePart("Summary", f"{_HERE}.timeline_parts:recent_findings", 150),
     SitePart("Summary", f"{_HERE}.site_parts:sections", 160),
+    SitePart("Security", f"{_HERE}.drop_log:site_part", 490),
     SitePart("Devices", f"{_HERE}.site_parts:devices", 610),
     SitePart("Devices", f"{_HERE}.site_parts:links", 690),
     SitePart("Tools", f"{_HERE}.explain.views:explain", 790),

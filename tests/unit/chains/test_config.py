@@ -11,7 +11,7 @@ from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.jobs import services as jobs
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import run_job
-from tests.support.chains import chain_body, deployed, runnable, type_body
+from tests.support.chains import chain_body, deployed, devices_answer, runnable, type_body
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected
 from tests.unit.chains.mock_agents import Agents
 
@@ -104,6 +104,9 @@ def test_deployment_waits_for_the_devices():
         assert not Job.objects.exists()
         Device.objects.filter(name=name).update(status="online")
     reconcile()
+    assert not Job.objects.exists(), "the attachment point has not compiled its packet code yet"
+    devices_answer()
+    reconcile()
     reconcile()
     assert Job.objects.get().params == {"chain": "edge", "version": 1}
 
@@ -127,6 +130,7 @@ def test_without_deployed_the_devices_keep_the_live_version(fabric):
 
 def test_a_failed_deployment_is_a_difference_again(fabric):
     document = {CHAINS: [monitor("edge", rate_pps=1e9, deployed=True)]}
+    devices_answer()
     apply(document)
     reconcile()
     assert jobs_run() == [("chains.deploy", "edge", "failed")]
@@ -143,6 +147,7 @@ def test_chains_are_deployed_in_turn_changed_undeployed_and_pruned(fabric):
         return dict(rows.values_list("chain__name", "plan__chain_version"))
 
     document = {CHAINS: [monitor(name, deployed=True) for name in ("a", "b")]}
+    devices_answer()
     with Agents():
         apply(document)
         assert jobs_run() == [("chains.deploy", "a", "succeeded"), ("chains.deploy", "b", "succeeded")]

@@ -20,7 +20,7 @@ from nfvportal.portal.jobs import services as jobs
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import run_job
 from tests.support.automation import deliver, shipped_rule_enable
-from tests.support.chains import deployed, plan_of, runnable
+from tests.support.chains import deployed, devices_answer, plan_of, runnable
 from tests.support.interfaces import act, check_event, query, undo
 from tests.unit.chains.measurements import measure
 from tests.unit.chains.mock_agents import Agents
@@ -97,6 +97,7 @@ def test_requested_deployment_waits_for_the_last_hold(chain):
         act("chains.apply", chain="web")
     assert not Job.objects.exists()
     ChangeHold.objects.update(expires_at=timezone.now())
+    devices_answer()
     requests_advance()
     assert Job.objects.get().kind == "chains.deploy"
 

@@ -8,7 +8,7 @@ from apps.chains.services import plan_job
 from apps.chains.services.deployment_requests import deployment_request, requests_advance
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.jobs.models import Job
-from tests.support.chains import box_make, chain_make, servers_report
+from tests.support.chains import box_make, chain_make, devices_answer, servers_report
 
 pytestmark = pytest.mark.usefixtures("fabric")
 
@@ -25,6 +25,7 @@ def chain_on_new_server(nf_type, agent_version="0.12.0"):
 )
 def test_a_requested_deployment_waits_if_the_list_can_help(nf_type, agent_version, waits):
     deployment_request(chain=chain_on_new_server(nf_type, agent_version), is_deployed=True, actor=None)
+    devices_answer()
     requests_advance()
     assert Job.objects.exists() != waits
     servers_report("monitor")

@@ -45,6 +45,7 @@ from apps.chains.agent.fast.slots import (
     slot_offset,
     work,
 )
+from apps.chains.agent.shared.drop_log import DropLog
 from apps.chains.agent.shared.runs import PathRun
 from apps.chains.engine.plane.merging import Fate
 from apps.chains.engine.plane.operators import Operator
@@ -61,6 +62,9 @@ from nfvportal.datapath.plane.system_calls import memcpy
 TIMED_MAX: Final = 512
 TIMED_EVERY: Final = 8
 _TIMES_BYTES: Final = 8 * PROGRAM_MAX
+# Of each second's dropped packets, the start of the newest ones is kept for the drop log.
+DROPS_KEPT: Final = 64
+_HEADERS_BYTES: Final = 128
 _FRAME_MAX: Final = HELD_MAX - HEADER_BYTES
 
 
@@ -89,6 +93,12 @@ class _Timing(Record):
     took_ns = words(PROGRAM_MAX)
 
 
+class _Dropped(Record):
+    stage = word()
+    size = word()
+    frame = room(_HEADERS_BYTES)
+
+
 class LaneRecord(Record):
     """One lane."""
 
@@ -104,6 +114,8 @@ class LaneRecord(Record):
     partly_dropped = word()  # pieces
     timed = word()
     drops = words(PROGRAM_MAX)
+    noted = word()
+    dropped = room(DROPS_KEPT * _Dropped.BYTES)
     timings = room(TIMED_MAX * _Timing.BYTES)
 
 
@@ -203,6 +215,8 @@ def leave(outbox: int, slot: int, ticket: int) -> None:
         add64(lane + LaneRecord.nils, 1)
     elif verdict >= 0:
         add64(lane + (LaneRecord.nils if flags & PROBE else LaneRecord.drops + 8 * verdict), 1)
+        if not flags & (PROBE | REPLY):
+            _note_dropped(lane, verdict, slot + Slot.frame, min(size, _HEADERS_BYTES))
         store8(slot + Slot.frame, load64(lane + LaneRecord.nf_indexes + 8 * verdict))
         flags |= NIL
     elif dropped_segments:
@@ -218,6 +232,15 @@ def leave(outbox: int, slot: int, ticket: int) -> None:
     if flags & NIL and not flags & REPLY:
         size = 1
     pass_on(outbox, load64(lane + LaneRecord.exit), slot + Slot.shim, HEADER_BYTES + size, flags & ~TIMED)
+
+
+@inlined
+def _note_dropped(lane: int, stage: int, frame: int, size: int) -> None:
+    note = lane + LaneRecord.dropped + load64(lane + LaneRecord.noted) % DROPS_KEPT * _Dropped.BYTES
+    store64(note + _Dropped.stage, stage)
+    store64(note + _Dropped.size, size)
+    memcpy(note + _Dropped.frame, frame, size)
+    add64(lane + LaneRecord.noted, 1)
 
 
 @inlined
@@ -252,6 +275,7 @@ class Stage(Protocol):
     address: int
     counters: Counter[str]
     handled_count: int
+    drop_log: DropLog
 
     @property
     def function(self) -> object | None:
@@ -344,6 +368,14 @@ class Lane:
         for block in self.blocks:
             self._count_block(block, left, passed_before[block.begin], passed_before[block.end])
         self.exit.count(left)
+        self._log_drops()
+
+    def _log_drops(self) -> None:
+        count = min(self._growth(LaneRecord.noted), DROPS_KEPT)
+        for row in range(self._counted[LaneRecord.noted] - count, self._counted[LaneRecord.noted]):
+            note = LaneRecord.dropped + row % DROPS_KEPT * _Dropped.BYTES
+            stage, size = self._memory.get_array(note, 2)
+            self.instances[stage].drop_log.add(self._memory.read(note + _Dropped.frame, size))
 
     def _count_block(self, block: Block, left: int, entered: int, merged: int) -> None:
         """Count what mirror and merge would have done."""

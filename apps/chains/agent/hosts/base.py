@@ -22,6 +22,7 @@ from apps.chains.agent.fast.lanes import Control, Lane, Ticket, program_of, tick
 from apps.chains.agent.fast.slots import KEPT, QUESTION, Queue, Slot, slot_offset, wake
 from apps.chains.agent.hosts.alerts import AlertReports
 from apps.chains.agent.hosts.table_status import table_status
+from apps.chains.agent.shared.drop_log import DropLog
 from apps.chains.agent.shared.runs import Emit
 from apps.chains.agent.shared.worker_process import exit_reason, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
@@ -83,6 +84,7 @@ class Instance:
         self.figures: dict[str, object] = {}
         self.alerts = AlertReports(spec.instance, self.counters, host.emit)
         self.handled_count = 0
+        self.drop_log = DropLog()
         self.address = function.instance if function is not None else 0
         self._program = program_of([self.address])
         self._idle_count, self._idle_since_s = 0, time.monotonic()

@@ -62,6 +62,8 @@ def _row(run: PathRun, operator: Operator, nf: Instance | None) -> dict[str, obj
         "nf_counters": _nf_counters(status) or None,
         "nf_error": str(status.get("program_error") or status.get("start_error") or "")[:500] or None,
         "views": status.get("views"),
+        # A rate limiter blocks no connection.
+        "drops": nf.drop_log.take(time.monotonic()) if nf and nf.spec.type != "rate_limiter" else None,
     }
 
 

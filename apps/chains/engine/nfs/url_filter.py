@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from apps.chains.engine.fields import Field
+from apps.chains.engine.nfs.flow_match import read_match
 from apps.chains.engine.nfs.network_function import FlowFunction, FlowTable
 from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.nfs.web_requests import Phase, Target, host_name, normal_path, scan
@@ -17,6 +18,7 @@ from nfvportal.common.inputs.domain_names import ascii_name
 
 BLOCKED_MAX: Final = 65_536
 FLOWS_MAX: Final = 16_384
+SOURCES_MAX: Final = 256
 # Incomplete requests are kept in blocks.
 BLOCK_BYTES, BLOCKS_MAX, KEPT_BYTES_MAX = 2048, 2048, 16_384
 # A client that repeats the data behind a gap so often has sent the gap another way, e.g. while the chain failed open.
@@ -53,13 +55,13 @@ class _Stream(NamedTuple):
 
 
 class UrlFilter(FlowFunction):
-    """See the module. ``flows`` has the blocked ones."""
+    """See the module. ``flows`` has the blocked ones. With ``sources``, the packets of other senders pass unread."""
 
     tables = ("flows", "datagrams", "streams", "blocks")
 
     def __init__(self, params: Mapping[str, object]) -> None:
         super().__init__()
-        settings = Settings(params, "params", ("blocked", "blocks_quic", "flows_max"))
+        settings = Settings(params, "params", ("blocked", "blocks_quic", "flows_max", "sources"))
         self._hosts: set[str] = set()
         self._paths: dict[str, list[str]] = {}
         for item in settings.items("blocked", BLOCKED_MAX):
@@ -67,6 +69,10 @@ class UrlFilter(FlowFunction):
                 settings.refuse("blocked", "must hold hosts such as example.com, or example.com/path")
             self._block(item)
         self._blocks_quic = settings.flag("blocks_quic", False)
+        self._sources = [
+            read_match(Settings({"src": each}, "params.sources", ("src",)))
+            for each in settings.items("sources", SOURCES_MAX)
+        ]
         self.flows: FlowTable[bool] = FlowTable(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
         self.streams: FlowTable[list[int]] = FlowTable(self.flows.size_max)
         self.blocks: FlowTable[bytes] = FlowTable(BLOCKS_MAX)
@@ -88,9 +94,12 @@ class UrlFilter(FlowFunction):
         """Drop blocked flows from the request on."""
         key, has_ports = self.flow_of(packet)
         result = "passed"
-        if has_ports and packet.proto == TCP:
+        is_filtered = has_ports and (
+            not self._sources or any(each.has_ends(packet.ip_version, key) for each in self._sources)
+        )
+        if is_filtered and packet.proto == TCP:
             result = self._inspect(packet, key)
-        elif has_ports and packet.proto == UDP and self._blocks_quic and _is_quic_initial(packet):
+        elif is_filtered and packet.proto == UDP and self._blocks_quic and _is_quic_initial(packet):
             result = "quic_blocked"
         self.counters[result] += 1
         return result == "passed"

@@ -21,12 +21,12 @@ from apps.wan.engine.zones import (
     TRUSTED,
     ZONES,
     Endpoint,
-    Service,
     ZoneRule,
 )
 from apps.wan.formats.gateway_spec import SYNC_PORT
 from apps.wan.formats.lan_spec import NO_LAN, PROTOCOLS, LanSpec, is_mac
 from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.common.inputs.services import Service
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set
 from nfvportal.datapath.linux.numbers import (
     GUARD_ZONES_FORWARD,

@@ -201,7 +201,8 @@ class _Run:
                     raise InvalidInputError(
                         "", section.warnings[-1] if section.warnings else "cannot be deleted"
                     )
-                section.delete(row)
+                delete = section.undo_creation if edit.is_undo else section.delete
+                delete(row)
             return
         data = section.expand(row, _in_clear(section, row, edit.values) if row else edit.values)
         with related_loaded(section, [data]):

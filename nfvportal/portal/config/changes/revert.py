@@ -144,10 +144,12 @@ class Revert:
         row = self._row_of(record)
         if record.action == "create":
             seen = {name: value for name, value in record.after.items() if name not in section.learned}
-            return Edit(record.section, row.pk, None, seen) if row else None
+            return Edit(record.section, row.pk, None, seen, is_undo=True) if row else None
         if row is None:
             raise _conflict(record, "has been deleted since")
-        return Edit(record.section, row.pk, self._values(record, secrets), record.after)
+        return Edit(
+            record.section, row.pk, section.reverted(row, self._values(record, secrets)), record.after
+        )
 
     def _values(self, record: ChangeRecord, secrets: Mapping[str, str]) -> Data:
         """Return the former values, and note the secrets that they need."""

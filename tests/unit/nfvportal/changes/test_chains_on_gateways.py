@@ -154,7 +154,7 @@ def test_a_chain_follows_a_network_by_its_name(admin, attached):
         "10.11.2.0/24",
         None,
     ]
-    assert "match of the chain web" in network_page(admin).send(name="staff").errors
+    assert "Add this name to the chain web" in network_page(admin).send(name="staff").errors
     LanNetwork.objects.filter(gateway=attached).update(name="staff")
     assert lasting_alarms() == ["chains.network_missing"]
 

@@ -153,6 +153,17 @@ def test_no_bytes_raise(phase, noise, at):
         assert len(scan(phase, start + noise).kept) <= len(start + noise)
 
 
+@pytest.mark.parametrize(
+    ("source", "is_passing"),
+    [("10.0.0.1", False), ("10.0.1.1", True), ("2001:db8::1", False), ("2001:db8:1::1", True)],
+)
+def test_only_the_sources_are_filtered(source, is_passing):
+    nf = UrlFilter(BLOCKED | {"blocks_quic": True, "sources": ["10.0.0.0/24", "2001:db8::/64"]})
+    server = "2001:db8:9::1" if ":" in source else "192.0.2.1"
+    assert nf.process(packet(source, server, 5, 443, hello(b"bad.example")), 0) == is_passing
+    assert nf.process(packet(source, server, 5, 443, b"\xc3\0\0\0\1".ljust(1200), UDP), 0) == is_passing
+
+
 @pytest.mark.parametrize("blocks_quic", [False, True])
 def test_quic_is_blocked_on_request(blocks_quic):
     nf = UrlFilter({"blocks_quic": blocks_quic})

@@ -1,0 +1,135 @@
+"""The chains of a site's Security tab, in the order of their precedence."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from django.http import HttpRequest
+from django.template.defaultfilters import pluralize
+from django.urls import reverse
+
+from apps.chains.coverage import coverage_of
+from apps.chains.engine.analysis.overlap import Rule
+from apps.chains.events import ChainRow
+from apps.chains.formats.definition import NfJson
+from apps.chains.mapping import definition_of, definition_shown
+from apps.chains.models import Chain
+from apps.chains.selectors import chain_rows
+from apps.chains.selectors.devices import devices_with_role
+from apps.chains.selectors.readiness import chains_for, last_failure, missing_preparation
+from apps.chains.services.deployment_requests import (
+    are_devices_connected,
+    chains_with_state,
+    deployment_state,
+)
+from apps.chains.services.insertion import rule_at
+from apps.chains.specs import CLASSIFIER_ROLE, attachment_of
+from apps.chains.views.security_tasks import GATEWAY_ROLE
+from nfvportal.plugins import Cell, SitePanel
+from nfvportal.portal.accounts.access import Role, has_role
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.site_networks import network_prefixes
+
+NAMES_SHOWN: Final = 3
+COLUMNS: Final = ("Chain", "State", "Applies to", "Functions")
+NOTE: Final = (
+    "A packet from the LAN takes the first chain that matches it, and then meets the rules below. "
+    "A packet from outside meets the rules first."
+)
+
+
+def chains_panel(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the panel, with the guided tasks where the site has a gateway."""
+    classifiers = list(
+        devices_with_role(CLASSIFIER_ROLE).filter(site=site).select_related("attachment_point")
+    )
+    skipped = [name for each in classifiers for name in coverage_of(attachment_of(each)).skipped]
+    actions = []
+    if has_role(request.user, Role.ADMIN) and site.devices.filter(roles__contains=[GATEWAY_ROLE]).exists():
+        query = urlencode({"site": site.name})
+        actions = [
+            Cell("Block websites", f"{reverse('chain-block-websites')}?{query}"),
+            Cell("Turn on intrusion prevention", f"{reverse('chain-intrusion-prevention')}?{query}"),
+        ]
+    if classifiers and has_role(request.user, Role.OPERATOR):
+        actions.append(
+            Cell("New chain", f"{reverse('chain-new')}?{urlencode({'attachment': classifiers[0].name})}")
+        )
+    yield SitePanel(
+        "Service chains",
+        COLUMNS,
+        [row for each in classifiers for row in _rows(each)],
+        "No chain filters or inspects this site's traffic.",
+        note=NOTE,
+        warning=f"These networks skip the chains: {', '.join(skipped)}." if skipped else "",
+        actions=actions,
+    )
+
+
+def _rows(classifier: Device) -> Iterator[list[Cell]]:
+    prefixes = network_prefixes(classifier)
+    chains = list(chains_with_state().filter(chains_for(classifier)).select_related("managed"))
+    rules = [rule_at(chain, prefixes) for chain in chains]
+    ranked = sorted(
+        zip(chains, rules, chain_rows(chains), strict=True),
+        key=lambda each: (each[1].is_stacked, each[1].rank),
+    )
+    for chain, rule, row in ranked:
+        nfs = definition_shown(chain)["nfs"]
+        yield [
+            Cell(chain.title or chain.name, reverse("chain", args=[chain.name])),
+            _state(chain, row),
+            Cell(_match_text(rule), detail="in addition to the chains above" if rule.is_stacked else ""),
+            Cell(" → ".join(nf["name"] for nf in nfs), detail=" ".join(filter(None, map(_summary, nfs)))),
+        ]
+
+
+def _state(chain: Chain, row: ChainRow) -> Cell:
+    earlier = " Its earlier version is live." if chain.has_deployment and row["status"] == "live" else ""
+    if chain.requested and not chain.is_current:
+        definition = definition_of(chain)
+        cause = (
+            missing_preparation(definition)
+            if are_devices_connected(chain)
+            else "Its devices are not connected."
+        )
+        if cause:
+            return Cell("waiting", state="degraded", detail=f"{cause}{earlier}")
+        return Cell("applying", state="idle")
+    if not chain.is_current and (error := last_failure(chain)):
+        return Cell("failed", state="down", detail=f"{error.rstrip('.')}.{earlier}")
+    if deployment_state(chain) is False:
+        return Cell("not applied", state="idle")
+    if not chain.is_current:
+        return Cell("changes not applied", state="degraded", detail=earlier.strip())
+    if count := row["alarm_count"]:
+        return Cell(f"{count} alarm{pluralize(count)}", state="degraded")
+    return Cell("no data", state="unknown") if row["at_s"] is None else Cell("live", state="up")
+
+
+def _match_text(rule: Rule) -> str:
+    match = rule.match
+    text = ", ".join(match.get("networks", ())) or match.get("src") or "All networks"
+    if "dst" in match:
+        text += f" to {match['dst']}"
+    if "proto" in match:
+        ports = ",".join(map(str, match.get("dst_port", ())))
+        text += f", {match['proto']}:{ports}" if ports else f", {match['proto']}"
+    return text
+
+
+def _summary(nf: NfJson) -> str:
+    """Return what the functions of the guided tasks are set to."""
+    params = nf["params"]
+    scope = f" for {_some(params, 'networks')}" if params.get("networks") else ""
+    if nf["type"] == "url_filter" and params.get("blocked"):
+        return f"Blocks {_some(params, 'blocked')}{scope}."
+    if nf["type"] == "suricata_ips" and params.get("rule_sets"):
+        return f"Inspects with {_some(params, 'rule_sets')}{scope}."
+    return ""
+
+
+def _some(params: Mapping[str, Any], name: str) -> str:
+    items = params[name]
+    more = f" and {len(items) - NAMES_SHOWN:,} more" if len(items) > NAMES_SHOWN else ""
+    return ", ".join(map(str, items[:NAMES_SHOWN])) + more

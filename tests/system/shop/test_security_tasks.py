@@ -1,0 +1,166 @@
+"""The guided tasks of a site's Security tab, with real HTTPS and HTTP/3 clients."""
+
+import re
+import socket
+import subprocess
+import sys
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import pytest
+from django.core.files.uploadedfile import SimpleUploadedFile
+from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
+
+from tests.bed.internet import PUBLIC, SHOP
+from tests.bed.internet import WEB as FAR_AWAY
+from tests.bed.network import Host, add_machines, inside, ip, socket_of, wire
+from tests.bed.traffic import longest_gap_s, probing, seen_as
+from tests.support.external_servers import certificates_write
+from tests.support.foreign import missing_tool
+from tests.support.form_pages import FormPage
+from tests.support.split_marker import needs_suricata
+from tests.support.waiting import wait_until
+
+GATEWAY, PROVIDER = "b2-gw", "isp3"
+WEB, WEB_6 = PUBLIC[PROVIDER], "2001:db8:ffff::1"
+NETWORKS = {"staff": 21, "guests": 22}
+BLOCKED, OTHER, DENIED_PORT = "www.games.test", "news.test", 2323
+SIGNATURE = 'alert udp any any -> any any (msg:"test worm"; content:"WORM"; priority:1; sid:1;)'
+EVERY_WAY = {"HTTPS", "IPv6", "HTTP/3"}
+# Each handshake has its own thread, because a blocked one never ends.
+HTTPS_SERVER = """
+import http.server as web, os, socket, ssl, sys
+os.chdir(sys.argv[1])
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(*sys.argv[2:])
+web.ThreadingHTTPServer.address_family = socket.AF_INET6
+server = web.ThreadingHTTPServer(("::", 443), web.SimpleHTTPRequestHandler)
+server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
+server.serve_forever()
+"""
+IPV6_ROUTES = (
+    (PROVIDER, "address {} fe80::1/64 dev down0 nodad"),
+    (PROVIDER, f"address {{}} {WEB_6}/128 dev lo nodad"),
+    (PROVIDER, "route {} 2001:db8:12::/48 via fe80::2 dev down0"),
+    (GATEWAY, "address {} fe80::2/64 dev wan1 nodad"),
+    (GATEWAY, "route {} default via fe80::1 dev wan1"),
+)
+
+
+@pytest.fixture
+def branch(bed, tmp_path):
+    """Yield the address of the Security tab of a branch with two networks. Its provider hosts the websites."""
+    operator = bed.operator
+    for name, number in NETWORKS.items():
+        add_machines(name)
+        wire(name, "eth0", GATEWAY, f"lan{number}")
+        ends = f"10.12.{number}.", f"2001:db8:12:{number}::"
+        addresses = {"address": f"{ends[0]}1/24", "address6": f"{ends[1]}1/64", "has_dhcp": False}
+        operator.call("wan/networks", gateway=GATEWAY, name=name, interface=f"lan{number}", **addresses)
+        for start, length in zip(ends, ("24", "64 nodad"), strict=True):
+            ip(name, f"address add {start}9/{length} dev eth0")
+            ip(name, f"route add default via {start}1")
+    for machine, command in IPV6_ROUTES:
+        ip(machine, command.format("add"))
+    _, certificate, key = map(str, certificates_write(tmp_path))
+    (tmp_path / "page").write_text("hello")
+    bed.start(PROVIDER, sys.executable, "-c", HTTPS_SERVER, str(tmp_path), certificate, key)
+    bed.start(PROVIDER, "gtlsserver", "-q", "-d", str(tmp_path), WEB, "443", key, certificate)
+    wait_until(lambda: ways("guests", BLOCKED) == ways("staff", BLOCKED) == EVERY_WAY, "the website loads")
+    yield f"/sites/{operator.row('inventory/sites', 'b2')['id']}/security/"
+    for machine, command in reversed(IPV6_ROUTES):
+        ip(machine, command.format("delete").removesuffix(" nodad"))
+
+
+def ways(host, name):
+    """Return the ways in which a host loads a website."""
+    curl = f"curl -sk --noproxy * -m 2 https://{name}/page --resolve {name}:443:"
+    quic = f"gtlsclient --handshake-timeout=2s --timeout=2s --exit-on-all-streams-close --sni={name}"
+    commands = {
+        "HTTPS": (f"{curl}{WEB}", "hello"),
+        "IPv6": (f"{curl}[{WEB_6}]", "hello"),
+        "HTTP/3": (f"{quic} {WEB} 443 https://{name}/page", "[:status: 200]"),
+    }
+    start = partial(subprocess.Popen, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    clients = {way: start(inside(host, *command.split())) for way, (command, _) in commands.items()}
+    return {way for way, client in clients.items() if commands[way][1] in client.communicate(timeout=30)[0]}
+
+
+def arrives(host, word):
+    with socket_of(PROVIDER, "udp", WEB) as server, Host(host).socket(socket.SOCK_DGRAM) as client:
+        server.settimeout(1)
+        client.sendto(word, server.getsockname())
+        with suppress(TimeoutError):
+            return server.recv(100) == word
+    return False
+
+
+def task(operator, tab, title, **fields):
+    """Follow a task's link from the tab, and confirm it; return the address that reverts it."""
+    (link,) = re.findall(rf'href="([^"]+)"[^>]*>\s*{title}\s*<', operator.page(tab))
+    assert FormPage(operator.browser, link).save(**fields).location == tab
+    revert = re.findall(r'href="([^"]+)">View or revert', operator.page(tab))[0] + "revert/"
+    wait_settled(operator, tab)
+    return revert
+
+
+def wait_settled(operator, tab):
+    def is_settled():
+        text = FormPage(operator.browser, tab).text
+        assert " failed " not in text, text
+        return not re.search(" (waiting|applying|not applied) ", text)
+
+    operator.wait(is_settled, "the chains are deployed")
+
+
+def assert_only_guests_are_filtered():
+    assert ways("guests", BLOCKED) == set()
+    assert ways("guests", OTHER) == {"HTTPS", "IPv6"}
+    assert ways("staff", BLOCKED) == ways("staff", OTHER) == EVERY_WAY
+
+
+def add_firewall_and_rules(operator):
+    operator.attach(site="b2", name=GATEWAY, mode="routed", lan_interface="lan0", covers_all_networks="on")
+    operator.wait_attached(GATEWAY)
+    rule = {"action": "deny", "proto": "tcp", "dst_port": DENIED_PORT}
+    operator.deploy("edge", GATEWAY, {"firewall": {"default": "allow", "rules": [rule]}})
+    operator.post("chains/rule-sets/", {"name": "own", "pause_s": 0})
+    file = SimpleUploadedFile("own.rules", SIGNATURE.encode())
+    body = encode_multipart(BOUNDARY, {"rule_set": "own", "file": file})
+    answer = operator.browser.request("POST", "/api/v1/chains/rule-set-versions/", body, MULTIPART_CONTENT)
+    operator.finish(Path(answer[1]["location"]).name)
+
+
+@needs_suricata
+@pytest.mark.skipif(bool(missing_tool("gtlsclient")), reason="ngtcp2 is not installed")
+def test_guests_lose_a_website_and_the_ips_joins_an_existing_firewall(bed, branch):
+    operator = bed.operator
+    block = partial(task, operator, branch, "Block websites", websites="games.test", networks=["guests"])
+    with probing(Host("guests"), SHOP.internet, FAR_AWAY, 7001, is_echoed=True) as times_s:
+        revert = block()
+        assert longest_gap_s(times_s) < 3, "traffic continues while the gateway prepares"
+    assert_only_guests_are_filtered()
+    FormPage(operator.browser, revert).confirm()
+    wait_until(lambda: ways("guests", BLOCKED) == EVERY_WAY, "the revert is in force")
+    assert operator.rows("chains/chains") == []
+
+    add_firewall_and_rules(operator)
+    block()
+    revert = task(operator, branch, "Turn on intrusion prevention", rule_set="own")
+    assert_only_guests_are_filtered()
+    for host in NETWORKS:
+        assert (arrives(host, b"WORM"), arrives(host, b"harmless")) == (False, True)
+        assert not seen_as(Host(host), Host(PROVIDER), WEB, DENIED_PORT)
+    drops = (
+        "tcp:443 \\d+ web-filter of",
+        f"tcp:{DENIED_PORT} \\d+ firewall of",
+        "ips of the chain edge test worm",
+    )
+    for drop in drops:
+        operator.wait(lambda drop=drop: re.search(drop, FormPage(operator.browser, branch).text), drop)
+
+    FormPage(operator.browser, revert).confirm()
+    wait_until(lambda: arrives("guests", b"WORM"), "the IPS is gone")
+    assert "HTTPS" not in ways("guests", BLOCKED)
+    assert not seen_as(Host("staff"), Host(PROVIDER), WEB, DENIED_PORT)

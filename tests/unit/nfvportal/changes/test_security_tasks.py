@@ -1,0 +1,260 @@
+"""The Security tab, its drop log, and its guided tasks."""
+
+import re
+
+import pytest
+from django.utils import timezone
+
+from apps.chains.engine.nfs.shipped import shipped_types
+from apps.chains.mapping import definition_of
+from apps.chains.models import AttachmentPoint, Chain, ChainDrop, DeploymentRequest, RuleSet, ServerReport
+from apps.chains.seeds import catalogue_seed
+from apps.chains.selectors.readiness import missing_preparation
+from apps.chains.services.telemetry import server_samples_ingest
+from apps.wan.models.history import DeniedConnection, LanHost
+from apps.wan.models.lan import LanSettings
+from nfvportal.portal.config.models import ChangeSet
+from nfvportal.portal.inventory.models import Device, Site
+from tests.support.chains import agent_event, deployed, devices_answer, server_columns, servers_report
+from tests.support.configuration import apply, exported
+from tests.support.devices import desired_spec
+from tests.support.form_pages import FormPage
+from tests.unit.nfvportal.changes.edit_pages import restricted
+
+GATEWAY = "shop-gw"
+BLOCK, PREVENT = (f"/chains/tasks/{name}/?site=shop" for name in ("block-websites", "intrusion-prevention"))
+GUESTS = {"gateway": GATEWAY, "name": "guests", "interface": "lan1", "address": "10.77.0.1/24"}
+FIREWALL = {"name": "wall", "type": "firewall", "params": {"default": "allow"}}
+NAT = {"name": "nat", "type": "nat", "params": {"inside": "10.0.0.0/8", "public": "203.0.113.5"}}
+FILTER = {"name": "filter", "type": "url_filter", "params": {"blocked": ["old.test"]}}
+
+
+@pytest.fixture(autouse=True)
+def gateway(admin):
+    catalogue_seed()
+    apply({"wan.networks": [GUESTS]})
+    Device.objects.filter(name=GATEWAY).update(status="online", agent_version="0.12.0")
+    return Device.objects.get(name=GATEWAY)
+
+
+def attach(**point):
+    roles = ["wan.gateway", "chains.classifier", "chains.server"]
+    point = {
+        "device": GATEWAY,
+        "mode": "routed",
+        "lan_interface": "lan0",
+        "covers_all_networks": True,
+    } | point
+    apply({"devices": [{"name": GATEWAY, "roles": roles}], "chains.attachment_points": [point]})
+    servers_report(*shipped_types())
+
+
+def live(name, *nfs, **fields):
+    apply(
+        {
+            "chains.chains": [
+                {"name": name, "attachment": GATEWAY, "rate_pps": 100, "nfs": list(nfs), **fields}
+            ]
+        }
+    )
+    return deployed(Chain.objects.get(name=name))
+
+
+def deploy_requested():
+    for request in DeploymentRequest.objects.all():
+        deployed(request.chain)
+        request.delete()
+
+
+def chains():
+    return {row.name: definition_of(row) for row in Chain.objects.all()}
+
+
+def functions(name):
+    return [(nf["type"], nf["params"].get("networks")) for nf in chains()[name]["nfs"]]
+
+
+def tab(client):
+    return FormPage(client, f"{Site.objects.get(name='shop').get_absolute_url()}security/").text
+
+
+def revert(admin):
+    FormPage(admin, f"{ChangeSet.objects.latest('pk').get_absolute_url()}revert/").confirm()
+
+
+def test_a_gateway_without_chains_gets_all_it_needs_and_a_revert_removes_it(admin):
+    before = [exported(name) for name in ("devices", "chains.attachment_points", "chains.chains")]
+    page = FormPage(admin, BLOCK).save(
+        websites="https://WWW.Games.test/play\n*.bücher.test", networks=["guests"]
+    )
+    assert page.location.endswith("/security/")
+    point, made = AttachmentPoint.objects.get(), chains()["shop-web-filter"]
+    assert (point.mode, point.covers_all_networks, point.on_failure) == ("routed", True, "open")
+    assert made["match"] == {"networks": ["guests"]}
+    assert made["nfs"][0]["params"] == {
+        "blocked": ["www.games.test", "xn--bcher-kva.test"],
+        "blocks_quic": True,
+    }
+
+    assert "shop-gw is preparing its first chain" in tab(admin)
+    devices_answer(ok=False, error="numba is missing. The agent is installing numba", role="chains.server")
+    assert "waiting shop-gw: numba is missing. The agent is installing numba." in tab(admin)
+    devices_answer()
+    deploy_requested()
+    assert missing_preparation(made) == ""
+
+    revert(admin)
+    assert [exported(name) for name in ("devices", "chains.attachment_points", "chains.chains")] == before
+
+
+def test_a_wider_chain_is_extended_for_these_networks_only_and_before_its_nat(admin):
+    attach()
+    live("edge", FIREWALL, NAT)
+    FormPage(admin, BLOCK).save(websites="games.test", networks=["guests"])
+    assert chains().keys() == {"edge"}
+    assert functions("edge") == [("firewall", None), ("url_filter", ["guests"]), ("nat", None)]
+    deploy_requested()
+
+    def sources():
+        devices_answer()
+        (found,) = [nf for nf in desired_spec(GATEWAY, "chains.server")["nfs"] if nf["type"] == "url_filter"]
+        return found["params"]["sources"]
+
+    assert sources() == ["10.77.0.0/24"]
+    apply({"wan.networks": [GUESTS | {"address": "10.78.0.1/24"}]})
+    assert sources() == ["10.78.0.0/24"]
+
+    FormPage(admin, BLOCK).save(websites="video.test, games.test", networks=["guests"])
+    assert chains()["edge"]["nfs"][1]["params"]["blocked"] == ["games.test", "video.test"]
+    deploy_requested()
+    revert(admin)
+    assert chains()["edge"]["nfs"][1]["params"]["blocked"] == ["games.test"]
+    assert DeploymentRequest.objects.get().chain_version == Chain.objects.get().version
+
+
+def test_a_new_chain_takes_only_what_no_chain_took(admin):
+    attach()
+    live("mail", FIREWALL, match={"proto": "tcp", "dst_port": [25]}, priority=-5)
+    live("pings", FIREWALL, match={"proto": "icmp"})
+    FormPage(admin, BLOCK).save(websites="games.test")
+    assert (functions("mail"), functions("pings")) == (
+        [("firewall", None), ("url_filter", None)],
+        [("firewall", None)],
+    )
+    assert (chains()["shop-web-filter"]["match"], chains()["shop-web-filter"]["priority"]) == ({}, -6)
+
+
+def test_an_ips_does_not_take_inbound_connections_from_a_firewall(admin):
+    attach()
+    live("edge", FIREWALL)
+    live("guest-web", FILTER, match={"networks": ["guests"]})
+    page = FormPage(admin, PREVENT).send()
+    assert "guest-web stays one way" in page.text
+    page.confirm()
+    assert {name: each["is_one_way"] for name, each in chains().items()} == {"edge": False, "guest-web": True}
+    assert RuleSet.objects.get().name == chains()["edge"]["nfs"][1]["params"]["rule_sets"][0] == "et-open"
+    assert "The rule set et-open has no rules yet. Its earlier version is live." in tab(admin)
+
+
+def test_a_missing_suricata_is_installed_or_named(admin):
+    FormPage(admin, PREVENT).save()
+    devices_answer()
+    definition = chains()["shop-ips"]
+    definition["nfs"][0]["params"].pop("rule_sets")
+    row = {"name": "suricata_ips", "kind": "program", "source": "", "declaration": ""}
+    report = ServerReport.objects.create(
+        device=Device.objects.get(name=GATEWAY), types=[row | {"error": "too old"}]
+    )
+    assert missing_preparation(definition).startswith("shop-gw: too old. Install Suricata 7 or 8")
+    devices_answer(ok=False, error="The agent could not install suricata", role="chains.suricata")
+    assert missing_preparation(definition) == "shop-gw: The agent could not install suricata."
+    report.types = [row | {"error": ""}]
+    report.save()
+    assert missing_preparation(definition) == ""
+
+
+def test_a_skipped_network_is_inspected_with_a_warning(admin):
+    attach(skipped_networks=["guests"])
+    live("edge", FIREWALL)
+    assert "These networks skip the chains: guests." in tab(admin)
+    page = FormPage(admin, BLOCK).send(websites="games.test", networks=["guests"])
+    assert "guests at shop-gw will also pass edge." in page.text
+    page.confirm()
+    assert AttachmentPoint.objects.get().skipped_networks == []
+
+
+def test_a_tag_selects_sites_and_those_without_the_network_are_named(admin):
+    Site.objects.update(tags=["retail"])
+    page = FormPage(admin, BLOCK.partition("?")[0]).send(
+        websites="games.test", tag="retail", networks=["guests"]
+    )
+    assert re.search(r"\S+-gw has no network guests\.", page.text)
+    page.confirm()
+    assert chains().keys() == {"shop-web-filter"}
+
+
+@pytest.mark.parametrize(
+    ("fields", "error"),
+    [
+        ({"websites": "<b>"}, "is not a name such as example.com"),
+        ({"websites": ""}, "required"),
+        ({"site": "nowhere"}, "There is no site"),
+        ({"site": ""}, "Enter a site"),
+        ({"networks": ["other"]}, "None of these sites has one of these networks"),
+    ],
+)
+def test_bad_input_changes_nothing(admin, fields, error):
+    assert error in FormPage(admin, BLOCK).send(**{"websites": "games.test"} | fields).errors
+    assert not AttachmentPoint.objects.exists()
+
+
+def test_unapplied_edits_and_older_agents_stop_a_task(admin):
+    attach()
+    live("edge", FIREWALL)
+    Device.objects.update(agent_version="0.11.0")
+    page = FormPage(admin, BLOCK)
+    assert "Update the agent of shop-gw" in page.send(websites="games.test", networks=["guests"]).errors
+    apply({"chains.chains": [{"name": "edge", "rate_pps": 7}]})
+    assert "saved changes that are not live" in page.send(websites="games.test").errors
+
+
+def test_one_log_has_the_drops_of_zones_and_chains_by_host_name(admin, gateway):
+    attach()
+    row, now = live("edge", FIREWALL), timezone.now()
+    LanHost.objects.create(gateway=gateway, key="k", name="phone", addresses=["10.77.0.9"], seen_at=now)
+    ends = {"source": "10.77.0.9", "destination": "192.0.2.1"}
+    DeniedConnection.objects.create(
+        gateway=gateway, first_at=now, at=now, service="tcp:25", rule="a rule", packet_count=1, **ends
+    )
+
+    def report(*entry):
+        columns = server_columns(row, nf=["edge/wall", None], drops=[[list(entry)], None])
+        server_samples_ingest(device_id=gateway.pk, columns=columns)
+
+    for _ in range(2):
+        report(*ends.values(), "tcp:23", 3)
+    report("<b>", "192.0.2.1", "tcp:23", 1)
+    alert = {
+        "nf": "ips",
+        "signature": "Worm",
+        "proto": "udp",
+        "src": "10.77.0.9",
+        "dst": "192.0.2.1",
+        "dst_port": 9,
+    }
+    event = agent_event("chains.nf_alert", is_blocked=True, **alert)
+    type(event).objects.filter(pk=event.pk).update(subject="edge")
+    text = tab(admin)
+    assert text.index("Service chains") < text.index("Zone policy") < text.index("Drop log")
+    for entry in ("tcp:25 1 a rule", "tcp:23 6 wall of the chain edge", "udp:9 1 ips of the chain edge Worm"):
+        assert f"phone 10.77.0.9 192.0.2.1 {entry}" in text
+
+    text = tab(restricted("admin", "shop"))
+    assert ("a rule" in text, "edge" in text, "Block websites" in text) == (True, False, False)
+
+    ChainDrop.objects.all().delete()
+    apply({"wan.lan_settings": [{"gateway": GATEWAY, "counts_usage": False}]})
+    assert not LanSettings.objects.get(gateway=gateway).counts_usage
+    report(*ends.values(), "tcp:23", 3)
+    assert not ChainDrop.objects.exists()
+    assert "Drops are logged only while usage is recorded." in tab(admin)
