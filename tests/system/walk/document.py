@@ -2,6 +2,7 @@
 
 from tests.system.walk.state import (
     BACKUP,
+    FOR_B,
     LISTED,
     SITES,
     STANDBY,
@@ -23,6 +24,13 @@ KEYS = {  # the sections in the order in which they can be created, and the key 
 
 
 def function(site, word):
+    if word.endswith(FOR_B):
+        nf = function(site, word.removesuffix(FOR_B))
+        if nf["type"] == "firewall":
+            nf["params"]["rules"][0]["src"] = "network:b"
+        else:
+            nf["params"]["networks"] = ["b"]
+        return nf
     if word in ("monitor", "url_filter"):
         return {
             "name": word.replace("_", "-"),

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from tests.system.walk.state import (
     BACKUP_ADDRESS,
     BRANCHES,
+    FOR_B,
     HOSTS,
     HQ,
     HTTP,
@@ -158,7 +159,9 @@ class Model:
         ):
             yield from guests if flow.client[2] == "b" and guests else general
         if self.is_inspected(site, server):
-            general, guests = (set(each) - {"monitor", "url_filter"} for each in (general, guests))
+            general, guests = (
+                set(each) - {"monitor", "url_filter", f"url_filter{FOR_B}"} for each in (general, guests)
+            )
             yield from guests if server[2] == "b" and guests else general
 
     def chain_allows(self, site, flow, server):
@@ -169,6 +172,10 @@ class Model:
             denying.add("outbound")
         if flow.port == UDP:
             denying.add("appliance")
+        if flow.client == f"{site}b":
+            denying |= {word + FOR_B for word in denying}
+        elif server == f"{site}b" and "suricata" in denying:
+            denying.add(f"suricata{FOR_B}")
         return denying.isdisjoint(self.functions_met(site, flow, server))
 
     def is_blocked(self, client):

@@ -8,6 +8,8 @@ HTTP, TCP, UDP, TRANSLATED = 80, 8562, 8563, 8564
 ZONES = ("trusted", "internet_only", "isolated")
 # For all traffic, for the network b by its name, and for the network a's connections to the port TRANSLATED.
 CHAINS = ("chain", "guests", "nat")
+# After a function of the chain for all traffic: its own parameters limit it to the network b.
+FOR_B = " for b"
 
 # The backup headquarters, and the standby of b2.
 BACKUP, BACKUP_ADDRESS, STANDBY = "h2", "203.0.113.6", "b2-gw2"
@@ -76,7 +78,8 @@ def is_valid(state):
         ).get("functions")
         if not working(state, site) or (has_functions and not state[f"{site}.attachment"]):
             return False
-        if (state[f"{site}.guests"] and not state[f"{site}.b"]) or (
+        names_b = state[f"{site}.guests"] or any(FOR_B in word for word in state[f"{site}.chain"] or ())
+        if (names_b and not state[f"{site}.b"]) or (
             state[f"{site}.nat"] and state[f"{site}.a"]["subnet"] != 1
         ):
             return False

@@ -13,6 +13,7 @@ from tests.system.walk.state import (
     BRANCHES,
     CHAINS,
     FIRST,
+    FOR_B,
     HOSTS,
     HTTP,
     SITES,
@@ -107,7 +108,11 @@ def draw_value(dice, state, site, name):
         case "chain" | "guests":
             firewall = pick((f"deny tcp {TCP}", f"reject tcp {TCP}", f"deny udp {UDP}", "outbound"))
             third_party = pick(([], ["suricata"], ["appliance"])) if name == "chain" else []
-            return dice.sample([firewall, "monitor", "url_filter", *third_party], pick((1, 2, 3)))
+            words = dice.sample([firewall, "monitor", "url_filter", *third_party], pick((1, 2, 3)))
+            if name == "guests" or not state[f"{site}.b"]:
+                return words
+            unlimited = ("monitor", "outbound", "appliance")
+            return [word if word in unlimited else word + pick(("", FOR_B)) for word in words]
         case "slice":
             return {"protocol": pick(("tcp", "udp")), "functions": pick(([], ["monitor"]))}
         case "reservation":

@@ -53,7 +53,9 @@ def test_specs_are_what_the_roles_take(fabric: Devices) -> None:
             spec = desired_spec(name, "chains.server")
             assert len(parse_server_spec(spec).nfs if spec else ()) == (4 if name in row.servers else 0)
             words = spec_summary("chains.server", fabric[name], spec)
-            assert words.text.startswith("Runs 4 network functions of 1 chain" if spec else "Idle")
+            assert words.text.startswith(
+                "Runs 4 network functions of 1 chain" if name in row.servers else "Idle"
+            )
     words = spec_summary("chains.classifier", fabric["dc-classifier"], classifier())
     assert (words.text, list(words.pages)) == ("Classifies traffic for 1 chain", [chain.name])
     trace_end(row.chain, "some-nonce")
