@@ -7,7 +7,6 @@ from django.contrib.auth.models import User
 from django.db.models import Count, Exists, OuterRef
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
-from django.utils import timezone
 
 from apps.wan.forms.sites import BranchForm, BranchTableForm, FirstSiteForm
 from apps.wan.models import SitePair
@@ -49,15 +48,6 @@ def pair_list(request: HttpRequest) -> HttpResponse:
     rows = [(line, urls.get(line.pair["name"], "")) for line in listing.page]
     shown = {"listing": listing, "rows": rows, "total": len(lines), "state": state, "summary": summary}
     return render(request, "wan/index.html", shown)
-
-
-@role_required(Role.VIEWER, by_site=True)
-def report(request: HttpRequest) -> HttpResponse:
-    """Show how each link did in a month; the hours are kept for 13."""
-    this = timezone.now()
-    count = 12 * this.year + this.month - 1
-    months = [f"{number // 12}-{number % 12 + 1:02}" for number in range(count, count - 13, -1)]
-    return render(request, "wan/report.html", {"months": months})
 
 
 @role_required(Role.ADMIN)
