@@ -233,8 +233,8 @@ def _ports(data: object) -> list[int]:
 def prefix_parse(field: str, value: object) -> str:
     """Return an IP prefix in its canonical form."""
     try:
-        if not isinstance(value, str) or len(value) > 64:
-            raise ValueError("no text")
+        if not isinstance(value, str) or len(value) > 64 or "%" in value:  # any text passes as an IPv6 zone
+            raise ValueError("no prefix")
         return str(ip_network(value))
     except ValueError as error:
         words = "must be a prefix such as 10.0.0.0/8 or 2001:db8::/32, with no host bits set"

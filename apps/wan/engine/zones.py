@@ -26,6 +26,8 @@ PRESET_DENIALS: Final = {
 _WORDS: Final = ("any", "internet", "sites", "gateway")
 _NAMED: Final = re.compile(r"(zone|network|site):([a-z0-9][a-z0-9._-]{0,63})")
 _RULE: Final = re.compile(r"(allow|deny)\s+(?:from\s+)?(\S+)\s+to\s+(\S+)(.*)")
+_WEBSITE: Final = re.compile(r"(https?://)?[\w*.-]*\.[^\W\d][\w-]+\.?(/.*)?")
+_WEBSITE_HINT: Final = "To block a website by its name, use Block websites on the site's Security tab."
 _EXAMPLE: Final = "allow site:hq to network:cameras tcp:554"
 
 
@@ -116,4 +118,5 @@ def _endpoint(field: str, text: str) -> Endpoint:
     choices = (
         f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, an address, or a prefix without host bits"
     )
-    raise InvalidInputError(field, f"{quoted(text)} must be {choices}")
+    hint = f". {_WEBSITE_HINT}" if _WEBSITE.fullmatch(text[:256]) else ""
+    raise InvalidInputError(field, f"{quoted(text)} must be {choices}{hint}")

@@ -7,6 +7,8 @@ from typing import Final, NamedTuple
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import parse_port_range, quoted, split_list
 
+# A longer list is refused before it is parsed, however many of its items are repeated.
+_ITEMS_MAX: Final = 1024
 _PORTS: Final = r"[0-9]+(?:[:-][0-9]+)?"
 _PROTOCOL_FIRST: Final = re.compile(r"([a-z][a-z0-9]*)[:/=-](.*)")
 _PORTS_FIRST: Final = re.compile(rf"({_PORTS})/([a-z]+)")
@@ -40,7 +42,9 @@ def parse_services(
     """
     services: list[Service] = []
     current = ""
-    for item in _items(text):
+    if len(items := _items(text)) > _ITEMS_MAX:
+        raise InvalidInputError(field, f"must have at most {most} services")
+    for item in items:
         if current and re.fullmatch(_PORTS, item):
             protocol, ports = current, item
             if not services[-1].ports:  # "tcp 25"

@@ -123,3 +123,24 @@ def test_a_rule_is_stored_as_typed():
 def test_zone_rules_and_firewall_rules_take_the_usual_separators(text):
     assert str(parse_rule("rule", f"deny any to internet {text}")) == "deny any to internet tcp:25"
     assert expanded(services=text) == [{"proto": "tcp", "dst_port": [25]}]
+
+
+@pytest.mark.parametrize(
+    ("end", "is_website"),
+    [("example.com", True), ("*.example.com", True), ("https://example.com/a", True), ("10.1.1.300", False)],
+)
+def test_a_zone_rule_with_a_domain_points_to_the_task(end, is_website):
+    with pytest.raises(InvalidInputError) as caught:
+        parse_rule("rule", f"deny any to {end}")
+    assert ("use Block websites" in caught.value.limit) == is_website
+
+
+def test_a_huge_list_of_ports_is_refused_before_it_is_parsed():
+    with pytest.raises(InvalidInputError, match="at most 16 services"):
+        parse_rule("rule", f"deny any to any tcp:99999,{','.join(map(str, range(1, 60_000)))}")
+
+
+def test_a_match_has_no_ipv6_zone():
+    nfs = [{"name": "a", "type": "monitor"}]
+    with pytest.raises(InvalidInputError, match=r"match\.src"):
+        definition_parse({"name": "a", "rate_pps": 1, "nfs": nfs, "match": {"src": "fe80::%a b/64"}})
