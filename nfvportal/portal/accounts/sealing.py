@@ -47,7 +47,14 @@ def with_kept_secrets(value: Any, known: Any) -> Any:
 
     >>> with_kept_secrets({"key": "secret", "port": 2}, {"key": "ab", "port": 1})
     {'key': 'ab', 'port': 2}
+
+    An item of a list may have moved, and keeps its secrets only if it is otherwise unchanged.
+
+    >>> with_kept_secrets([{"port": 3}, {"key": "secret", "port": 1}], [{"key": "ab", "port": 1}])
+    [{'port': 3}, {'key': 'ab', 'port': 1}]
     """
+    if isinstance(value, list) and isinstance(known, list):
+        return _with_kept_items(value, known)
     if not isinstance(value, dict) or not isinstance(known, dict):
         return value
     return {
@@ -56,6 +63,16 @@ def with_kept_secrets(value: Any, known: Any) -> Any:
         else with_kept_secrets(each, known.get(name))
         for name, each in value.items()
     }
+
+
+def _with_kept_items(items: list[Any], known: list[Any]) -> list[Any]:
+    stored: dict[str, list[Any]] = {}
+    for item in known:
+        if (shown := without_secrets(item)) != item:
+            stored.setdefault(json.dumps(shown, sort_keys=True), []).append(item)
+    if not stored:
+        return items
+    return [same.pop(0) if (same := stored.get(json.dumps(item, sort_keys=True))) else item for item in items]
 
 
 def _secrets_changed(value: Any, change: Callable[[Any], Any]) -> Any:
