@@ -2,7 +2,9 @@
 
 const SVG = "http://www.w3.org/2000/svg";
 
+/** @type {(selector: string, root?: ParentNode) => any} */
 export const find = (selector, root = document) => root.querySelector(selector);
+/** @type {(selector: string, root?: ParentNode) => any[]} */
 export const findAll = (selector, root = document) => [...root.querySelectorAll(selector)];
 
 function fill(element, attributes, children) {

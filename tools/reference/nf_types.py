@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from apps.chains.engine.catalogue import HAZARDS, NfType
-from apps.chains.engine.nfs.parameters import PARAMETERS, REQUIRED, Parameter
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.nfs.shipped import shipped_types
+from apps.chains.formats.form_schema import typed_schema
 from nfvportal.sdk.nf_parameters import Schema
 from tools.reference.markdown import codes, table
 
@@ -41,36 +41,40 @@ def page() -> Iterator[str]:
         yield from (f"### {entry.slug}", _profile(entry))
         if hazard := HAZARDS.get(entry.implementation):
             yield f"**This type is {hazard.label}:** {hazard.reason}."
-        yield table(
-            ("Parameter", "Values", "Default", "Meaning"),
-            [(f"`{name}`", *texts) for name, *texts in _parameters(entry)],
-        )
+        schema = typed_schema(entry.implementation, entry.parameters) or {}
+        yield table(("Parameter", "Values", "Default", "Meaning"), list(_parameters(schema)))
 
 
 def _origin(entry: NfType) -> str:
     return "built-in" if entry.implementation in MAKERS else "third-party"
 
 
-def _parameters(entry: NfType) -> Iterator[Parameter]:
-    if entry.implementation in PARAMETERS:
-        yield from PARAMETERS[entry.implementation]
-        return
-    for name, schema in entry.parameters.get("properties", {}).items():
-        default = REQUIRED if name in entry.parameters.get("required", ()) else "none"
+def _parameters(parent: Schema, prefix: str = "") -> Iterator[tuple[str, str, str, str]]:
+    for name, schema in parent.get("properties", {}).items():
+        default = "required" if name in parent.get("required", ()) else schema.get("x-unset", "none")
         default = f"`{json.dumps(schema['default'])}`" if "default" in schema else default
-        yield Parameter(name, _values(schema), default, schema.get("description") or schema["title"])
+        yield f"`{prefix}{name}`", _values(schema), default, schema.get("description") or schema["title"]
+        yield from _parameters(schema.get("items", {}), f"{prefix}{name}[].")
 
 
 def _values(schema: Schema) -> str:
+    if "x-values" in schema:
+        return str(schema["x-values"])
     if "enum" in schema:
         return codes(schema["enum"])
     if "items" in schema:
-        return f"list; each: {_values(schema['items'])}"
+        size = f" of {_span(schema.get('minItems'), schema['maxItems'])}" if "maxItems" in schema else ""
+        each = "" if "properties" in schema["items"] else f"; each: {_values(schema['items'])}"
+        return f"list{size}{each}"
     if "maxLength" in schema:
-        return f"up to {schema['maxLength']} characters"
+        return f"{_span(schema.get('minLength'), schema['maxLength'])} characters"
     if "minimum" in schema and "maximum" in schema:
         return f"{schema['minimum']} to {schema['maximum']}"
-    return str(schema.get("format", schema["type"]))
+    return "`true` or `false`" if schema["type"] == "boolean" else str(schema.get("format", schema["type"]))
+
+
+def _span(least: int | None, most: int) -> str:
+    return f"{least} to {most}" if least else f"up to {most}"
 
 
 def _profile(entry: NfType) -> str:

@@ -9,6 +9,7 @@ from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.profiles import Flag, StateScope
 from apps.chains.events import CHAIN_STATUSES, PACKET_FIELDS, PLAN_KINDS, SLO_STATES
 from apps.chains.formats.definition import REPLANS, definition_parse, servers_parse
+from apps.chains.formats.form_schema import form_schema
 from apps.chains.mapping import definition_shown
 from apps.chains.models import Chain, ChainRevision, Deployment, DeploymentStatus, NfType, Plan
 from apps.chains.selectors import (
@@ -63,6 +64,11 @@ class NfTypeSerializer(serializers.Serializer[NfType]):
     parameters = serializers.DictField(
         read_only=True, allow_null=True, help_text="JSON Schema of `params`, if the implementation has one."
     )
+    form_schema = serializers.DictField(
+        read_only=True,
+        allow_null=True,
+        help_text="JSON Schema from which the editor builds the form for `params`, also of built-in types.",
+    )
     queries = serializers.ListField(
         child=serializers.CharField(), read_only=True, help_text="Queries whose results its servers receive."
     )
@@ -82,7 +88,9 @@ class NfTypeSerializer(serializers.Serializer[NfType]):
 
     def to_representation(self, instance: NfType) -> dict[str, Any]:
         """Return plain data."""
-        return dict(nf_type_data(instance))
+        data = nf_type_data(instance)
+        drops = bool(instance.profile.get("drops"))
+        return {**data, "form_schema": form_schema(instance.implementation, data["parameters"], drops=drops)}
 
 
 class NfTypeBodySerializer(NfTypeSerializer):

@@ -7,6 +7,7 @@ from apps.chains.api import (
     appliance_views,
     attachment_views,
     deprecated,
+    form_views,
     installed_views,
     placement_views,
     plan_views,
@@ -29,6 +30,8 @@ router.register("alarms", deprecated.AlarmViewSet, basename="chain-alarm")
 urlpatterns = [
     *router.urls,
     path("installed-types/", installed_views.InstalledTypesView.as_view(), name="chains-installed-types"),
+    path("form-choices/", form_views.FormChoicesView.as_view(), name="chains-form-choices"),
+    path("check-params/", form_views.ParamsCheckView.as_view(), name="chains-check-params"),
     path("steering/", plan_views.SteeringView.as_view(), name="chains-steering"),
     path("charts/<slug:slug>/", plan_views.ChartView.as_view(), name="chains-chart"),
 ]

@@ -100,4 +100,4 @@ def _rules_check(field: str, implementation: str, params: Mapping[str, Any]) -> 
         raise InvalidInputError(f"{field}.params.rule_sets", limit)
     for sid in params.get("signature_actions", ()):
         if not re.fullmatch(r"[1-9][0-9]{0,9}", sid):
-            raise InvalidInputError(f"{field}.params.signature_actions", f"{sid} is not a signature ID")
+            raise InvalidInputError(f"{field}.params.signature_actions.{sid}", f"{sid} is not a signature ID")

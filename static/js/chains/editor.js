@@ -4,7 +4,9 @@ import { find, findAll, make, setData, setText, stateChip } from "../dom.js";
 import { failureWords } from "../rest.js";
 import { reveal } from "../tabs.js";
 import { Advisor } from "./advisor.js";
-import { preselected } from "./params.js";
+import { pathWords } from "./fields.js";
+import { FormService } from "./form_service.js";
+import { preselectedOf } from "./params.js";
 import { EditHistory, NFS_MAX, addNf, draftOf, isSame, moveNf, problemsOf, removeNf } from "./model.js";
 import { showPairs } from "./pairs.js";
 import { clearPlan, showInfeasible, showPlan } from "./proposal.js";
@@ -12,16 +14,21 @@ import { keptDrafts, mergeWith, saveDraft } from "./saving.js";
 import { Settings } from "./settings.js";
 import { Strip, filterPalette, showHistoryButtons, showPalette } from "./strip.js";
 
+// ?attachment=NAME preselects that of a new chain, and ?nf=NAME opens the form of an NF.
+const QUERY = new URLSearchParams(location.search);
+
 const say = (words) => setText(find("#said"), words);
 
 export class Editor {
   /** Args: name, "" for a new chain; onSaved(chain). */
   constructor({ name, onSaved }) {
     Object.assign(this, { name, onSaved, version: null, selected: -1, types: new Map(), servers: [], serverErrors: [], isSaving: false, isOffering: false });
-    this.history = new EditHistory(draftOf());
+    this.history = new EditHistory(draftOf({ attachment: name ? "" : QUERY.get("attachment") }));
     this.advisor = new Advisor((news) => this.takeAdvice(news));
     this.strip = new Strip(find("#strip"), { select: (index) => this.select(index), move: (from, to) => this.move(from, to), remove: (index) => this.remove(index) });
-    this.settings = new Settings(find("#chain-form"), find("#nf-form"), (...edit) => this.formEdit(...edit), name === "");
+    this.formService = new FormService(name, () => this.show());
+    const listener = { edit: (...edit) => this.formEdit(...edit), leave: () => this.history.breakFold(), recheck: () => this.show() };
+    this.settings = new Settings(find("#editor"), listener, name === "");
     this.wire();
   }
 
@@ -64,6 +71,7 @@ export class Editor {
 
   /** Take the portal's version of the chain: at the start, after a save, or when somebody else saved and nothing here is unsaved. */
   takeChain(chain) {
+    if (this.version === null) this.selected = Math.max(0, chain.nfs.findIndex((nf) => nf.name === QUERY.get("nf")));
     this.version = chain.version;
     this.history.reset(draftOf(chain));
     if (this.selected >= this.draft.nfs.length) this.selected = -1;
@@ -109,10 +117,9 @@ export class Editor {
     return true;
   }
 
-  formEdit(change, words = "", isError = false, foldKey = null) {
-    if (isError) this.showProblems();
-    else if (change === null) this.history.breakFold();
-    else this.edit(change(this.draft), words, foldKey);
+  /** A form may hold more than the draft, such as a row without a key, so it is shown again in any case. */
+  formEdit(change, words, foldKey) {
+    if (!this.edit(change(this.draft), words, foldKey)) this.show();
   }
 
   add(type, at = this.draft.nfs.length) {
@@ -120,12 +127,12 @@ export class Editor {
       say(`A chain holds at most ${NFS_MAX} network functions.`);
       return;
     }
-    const draft = addNf(this.draft, type, at, preselected(this.types.get(type)));
+    const draft = addNf(this.draft, type, at, preselectedOf(this.types.get(type)?.form_schema));
     const index = Math.min(at, draft.nfs.length - 1);
     const { name } = draft.nfs[index];
-    if (this.selected >= index) this.selected += 1;
+    this.selected = index;
     this.edit(draft, `${name} added`);
-    say(`${name} added at position ${index + 1}.`);
+    say(`${name} added at position ${index + 1}; its settings follow the cards.`);
   }
 
   move(from, to) {
@@ -152,9 +159,16 @@ export class Editor {
   }
 
   select(index) {
-    this.selected = this.selected === index ? -1 : index;
+    this.selected = index;
     this.show();
-    if (this.selected >= 0) this.settings.focus(`nfs[${index}].name`);
+    find("#nf-heading").focus();
+  }
+
+  /** Open the form that has a field, and focus it. */
+  goTo(field) {
+    const index = /^nfs\[(\d+)\]/.exec(field)?.[1];
+    if (index) this.select(Number(index));
+    this.settings.focus(field);
   }
 
   undo() {
@@ -180,24 +194,25 @@ export class Editor {
     this.serverErrors = [];
     if (this.history.isDirty) keptDrafts.set(this.name, { draft: this.draft, base: this.history.saved, version: this.version });
     else if (!this.isOffering) keptDrafts.set(this.name, null);
+    this.formService.follow(this.draft, this.history.saved);
     this.show();
-    const wrong = this.problems().filter((problem) => problem.field !== "name");
+    const wrong = [...problemsOf(this.draft), ...this.settings.problems].filter((problem) => problem.field !== "name");
     if (wrong.length) this.advisor.refuse(this.draft.nfs.length ? "" : "Add a network function to see the predicted latency.");
     else this.advisor.ask(this.draft);
   }
 
+  /** At most one for each field. */
   problems() {
-    const typed = [...this.settings.errors].map(([field, words]) => ({ field, words }));
-    return [...problemsOf(this.draft), ...typed, ...this.serverErrors];
+    const all = [...this.settings.problems, ...problemsOf(this.draft), ...this.serverErrors, ...this.formService.problemsOf(this.draft)];
+    return all.filter((problem, index) => all.findIndex(({ field }) => field === problem.field) === index);
   }
 
   show() {
-    const isWithin = (problem, field) => [".", "["].some((sign) => problem.field.startsWith(field + sign));
-    const wordsOf = (field, hasParts) => (field === "name" && !this.draft.name ? "" : this.problems().find((problem) => problem.field === field || (hasParts && isWithin(problem, field)))?.words ?? "");
-    const badFields = this.problems().map((problem) => problem.field);
-    this.strip.show({ draft: this.draft, types: this.types, selected: this.selected, badFields });
-    find("#nf-settings").hidden = this.selected < 0;
-    this.settings.show({ draft: this.draft, types: this.types, servers: this.servers, selected: this.selected, wordsOf });
+    const { draft, types, servers, selected } = this;
+    this.settings.show({ draft, types, servers, selected }, { choices: this.formService.choices, problems: this.problems() });
+    const problems = this.problems(); // showing the draft may have replaced unreadable text
+    this.settings.showErrors(problems.filter((problem) => problem.field !== "name" || draft.name));
+    this.strip.show({ draft, types, selected, badFields: problems.map((problem) => problem.field) });
     showHistoryButtons(find("#undo"), find("#redo"), this.history);
     this.showProblems();
   }
@@ -206,12 +221,20 @@ export class Editor {
     const problems = this.problems();
     const { isDirty } = this.history;
     const shown = isDirty || this.version !== null ? problems : [];
-    find("#problems").replaceChildren(...shown.slice(0, 8).map((problem) => make("li", { "data-problem": problem.field }, make("code", null, problem.field || "chain"), ` ${problem.words}`)));
+    const key = JSON.stringify(shown);
+    if (key !== this.problemsKey) find("#problems").replaceChildren(...shown.slice(0, 8).map((problem) => this.problemLine(problem)));
+    this.problemsKey = key;
     find("#save").disabled = this.isSaving || !isDirty || problems.length > 0;
     const words = this.isSaving ? "saving …" : isDirty ? "unsaved changes" : this.version === null ? "empty" : `saved, version ${this.version}`;
     setText(find("#save-state"), words);
     setData(find("#editor"), "dirty", String(isDirty));
     dispatchEvent(new CustomEvent("chaindraft"));
+  }
+
+  problemLine({ field, words }) {
+    const named = field.replace(/^nfs\[(\d+)\](\.params(?=\.))?/, (whole, index) => this.draft.nfs[index]?.name || whole);
+    const link = make("button", { class: "problem-link", type: "button", onclick: () => this.goTo(field) }, pathWords(named) || "chain");
+    return make("li", { "data-problem": field }, link, `: ${words}`);
   }
 
   takeAdvice(news) {

@@ -21,7 +21,7 @@ export function canonical(value) {
   return JSON.stringify(value ?? null);
 }
 
-export const isSame = (one, other) => canonical(one) === canonical(other);
+export const isSame = (one, other) => one === other || canonical(one) === canonical(other);
 
 function nfOf(row) {
   return {

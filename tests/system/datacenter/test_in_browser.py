@@ -72,6 +72,7 @@ def draw(page: Page, name: str, rate: str) -> None:
     page.get_by_label("Show models and test types").check()
     for type_ in ("vpn", "monitor", "firewall", "load_balancer"):
         page.locator(f'.palette-item[data-type="{type_}"]').get_by_role("button").click()
+    page.get_by_label("Edit as JSON").check()
     for nf, params in SETTINGS.items():
         page.locator(f'#strip .nf-card[data-nf="{nf}"] .nf-main').click()
         page.get_by_label("Parameters (JSON)").fill(params)

@@ -22,8 +22,9 @@ def call(page: Page, method: str, path: str, body: Any = None, headers: dict[str
 
 
 def chain_delete(page: Page, name: str) -> None:
-    """Delete a chain at the end of a test: its page may still ask for what is gone then, so it closes first."""
-    page.close()
+    """Delete a chain at the end of a test: its page may still ask for what is gone then, so it leaves first."""
+    if not page.is_closed():
+        page.goto("about:blank")
     call(page, "DELETE", f"chains/{name}/", headers={"If-Match": "*"})
 
 

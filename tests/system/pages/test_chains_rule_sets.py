@@ -33,10 +33,9 @@ def test_rules_are_uploaded_used_and_overridden(admin_page: Page, portal: WholeP
 
     page.goto(f"{base}/chains/new/")
     page.locator('.palette-item[data-type="suricata_ips"]').get_by_role("button").click()
-    page.locator(".nf-card .nf-main").click()
     expect(page.get_by_label("New drop rules stop open flows")).to_be_checked()
     page.get_by_role("textbox", name="Name", exact=True).fill("inspected")
-    page.get_by_label("Rule sets").fill("public")
+    page.get_by_role("group", name="Rule sets").get_by_label("public").check()
     page.locator("#save").click()
     page.wait_for_url("**/chains/inspected/")
     try:

@@ -65,7 +65,6 @@ def create_in_editor(page, url):
     page.get_by_label("WAN link").fill(LINK)
     page.get_by_label("While the link's state is unknown").select_option("block")
     page.get_by_label("Bulk ports").fill(f"{CLOSED}, 70000")
-    page.locator("#save").click()
     expect(page.locator('[data-field="nfs[0].params.ports"] .field-error')).to_contain_text("up to 65535")
     page.get_by_label("Bulk ports").fill(f"{CLOSED}, 873")
     page.locator("#save").click()

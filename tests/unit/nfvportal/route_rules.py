@@ -193,6 +193,8 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/chains/deployments/{pk}/": READ,
     "/api/v1/chains/charts/{slug}/": {"GET": Rule(VIEWER, 404)},
     "/api/v1/chains/installed-types/": READ,
+    "/api/v1/chains/form-choices/": READ,
+    "/api/v1/chains/check-params/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/chains/steering/": READ,
     "/api/v1/chains/alarms/": READ,
     "/api/v1/chains/alarms/{pk}/": READ,

@@ -1,154 +1,347 @@
-"""The parameters of each NF implementation, as the manual lists them. The implementations validate the values."""
+"""The parameters of the built-in NFs as JSON Schemas, from which the manual and the editor's forms are made.
 
-from typing import Final, NamedTuple
+The implementations validate the values. Descriptions are Markdown. Properties are in the order of the form.
+These keywords extend the subset of ``nfvportal.sdk.nf_parameters``:
 
+    x-values       the allowed values in the manual's words, where the other keywords do not tell them
+    x-unset        what applies without a value, where that is no ``default``
+    x-unit         follows the title
+    x-item         what one item of a list is called
+    x-key          the title of a map's keys; ``x-value``: of its values
+    x-advanced     the form folds it away
+    x-preselected  the value in a new NF or row. Stored chains rely on ``default``, so that cannot change.
+    x-without      a warning for an NF that lacks the parameter
+    x-replaces     the properties whose values the form shows in this one
 
-class Parameter(NamedTuple):
-    """One key of ``params``; ``rules[].src`` is the key ``src`` of each item of the list ``rules``.
+The formats ``ports``, ``protocol`` and ``bit-rate`` take text or numbers, and have no ``type``.
+"""
 
-    ``default`` is ``required`` where there is none. All texts are Markdown.
-    """
+from typing import Any, Final
 
-    name: str
-    values: str
-    default: str
-    description: str
+from apps.chains.engine.nfs.settings import PROTOCOLS
 
-
-REQUIRED: Final = "required"
-_PROTOCOL: Final = "`tcp`, `udp`, `icmp`, `icmpv6`, `ah`, `esp`, `gre`, `sctp`, or 0 to 255"
-_PORTS: Final = 'a port, a range such as `"8000-8100"`, or a list of up to 64'
-_ACTION: Final = "`allow`, `deny` or `reject`"
-_FLAG: Final = "`true` or `false`"
-_MATCH: Final = (
-    Parameter("rules[].src", "address or prefix", "any", "Source address."),
-    Parameter("rules[].dst", "address or prefix", "any", "Destination address."),
-    Parameter("rules[].proto", _PROTOCOL, "any", "IP protocol."),
-    Parameter("rules[].src_port", _PORTS, "any", "Source port."),
-    Parameter("rules[].dst_port", _PORTS, "any", "Destination port."),
-)
-
-_BOTH_DIRECTIONS: Final = Parameter("both_directions", _FLAG, "`false`", "Also count return traffic.")
+Property = dict[str, Any]
 
 
-def _flows_max(default: int) -> Parameter:
+def _property(kind: str, title: str, description: str, **keywords: Any) -> Property:
+    """Return the schema of one value. A keyword such as ``x_unit`` becomes ``x-unit``."""
+    named = {name.replace("x_", "x-"): value for name, value in keywords.items()}
+    return ({"type": kind} if kind else {}) | {"title": title, "description": description} | named
+
+
+def _text(title: str, description: str, **keywords: Any) -> Property:
+    return _property("string", title, description, **keywords)
+
+
+def _whole(title: str, description: str, low: int, high: int, **keywords: Any) -> Property:
+    return _property("integer", title, description, minimum=low, maximum=high, **keywords)
+
+
+def _flag(title: str, description: str, *, default: bool = False, **keywords: Any) -> Property:
+    return _property("boolean", title, description, default=default, **keywords)
+
+
+def _list(title: str, description: str, items: Property, most: int, **keywords: Any) -> Property:
+    return _property("array", title, description, items=items, maxItems=most, x_unset="empty", **keywords)
+
+
+def _object(*required: str, **properties: Property) -> Property:
+    return {"type": "object", "required": list(required), "properties": properties}
+
+
+def _protocol(description: str) -> Property:
+    values = f"{', '.join(f'`{name}`' for name in PROTOCOLS)}, or 0 to 255"
+    return _property(
+        "",
+        "Protocol",
+        description,
+        format="protocol",
+        examples=list(PROTOCOLS),
+        x_values=values,
+        x_unset="any",
+    )
+
+
+def _ports(title: str, description: str) -> Property:
+    values = 'a port, a range such as `"8000-8100"`, or a list of up to 64'
+    return _property("", title, description, format="ports", x_values=values, x_unset="any")
+
+
+def _prefix(title: str) -> Property:
+    return _text(title, f"{title} address.", x_values="address or prefix", x_unset="any")
+
+
+def _endpoint(title: str) -> Property:
+    return _prefix(title) | {"format": "endpoint", "x-values": "address, prefix or `network:NAME`"}
+
+
+def _flows_max(default: int) -> Property:
     description = "Size of the flow table. When it is full, the least recently used flow is evicted."
-    return Parameter("flows_max", "1 to 1048576", str(default), description)
+    return _whole("Flows", description, 1, 1 << 20, default=default, x_advanced=True)
 
 
-_CONNECTIONS_MAX: Final = _flows_max(65536)._replace(
-    description="Size of the [connection table](../chains/functions.md#connection-table)."
+def _both_directions(description: str) -> Property:
+    return _flag("Both directions", description, x_preselected=True, x_without="sees no return traffic")
+
+
+NETWORKS: Final = _property(
+    "array",
+    "Only these networks",
+    "Networks of the attachment point, by name. The traffic of others passes. None: all traffic is inspected.",
+    items={"type": "string", "format": "network"},
+    maxItems=16,
+    x_unset="all",
 )
-_SIGNATURES: Final = (
-    Parameter("signatures", "list of up to 1024", "empty", "Literal byte patterns to find in payloads."),
-    Parameter("signatures[].name", "up to 64 characters", REQUIRED, "Unique name of the signature."),
-    Parameter(
-        "signatures[].pattern", "1 to 128 bytes", "none", "The pattern as text. Set this or `pattern_hex`."
+_ACTIONS: Final = ["allow", "deny", "reject"]
+_CONNECTIONS_MAX: Final = _flows_max(65536) | {
+    "title": "Connections",
+    "description": "Size of the [connection table](../chains/functions.md#connection-table).",
+}
+
+_FIREWALL_RULE: Final = _object(
+    action=_text(
+        "Action",
+        "`deny` drops the packet. `reject` also [replies](../chains/functions.md#reply-to-senders) "
+        "with a TCP reset or an ICMP error.",
+        enum=_ACTIONS,
+        default="allow",
+        x_preselected="deny",
     ),
-    Parameter("signatures[].pattern_hex", "1 to 128 bytes", "none", "The pattern in hexadecimal."),
-    Parameter("signatures[].proto", _PROTOCOL, "any", "Match only this IP protocol."),
-    Parameter("signatures[].dst_port", _PORTS, "any", "Match only these destination ports."),
-    Parameter("signatures[].severity", "`low`, `medium` or `high`", "`medium`", "`critical` means `high`."),
-    _flows_max(16384),
+    src=_endpoint("Source"),
+    dst=_endpoint("Destination"),
+    services=_text(
+        "Services",
+        "[Protocols and destination ports](../chains/functions.md#firewall-rules).",
+        format="services",
+        x_values="text such as `tcp:80,443 udp:53`",
+        x_unset="any",
+        x_replaces=["proto", "dst_port"],
+    ),
+    comment=_text("Comment", "Has no effect.", maxLength=200),
+    src_port=_ports("Source ports", "Source port."),
+    proto=_protocol("IP protocol, instead of `services`."),
+    dst_port=_ports("Destination ports", "Destination port, instead of `services`."),
+)
+_FIREWALL: Final = _object(
+    rules=_list(
+        "Rules",
+        "The first matching rule applies. Source and destination are addresses, prefixes or `network:NAME`. "
+        "Services are written like `tcp:80,443 udp:53 icmp`.",
+        _FIREWALL_RULE,
+        4096,
+        x_item="rule",
+    ),
+    default=_text("If no rule matches", "Non-IP frames always pass.", enum=_ACTIONS, default="deny"),
+    is_stateful=_flag("Stateful", "Allow the replies and ICMP errors of allowed flows.", default=True),
+    flows_max=_CONNECTIONS_MAX,
 )
 
-# TABLE: implementation -> its parameters.
-PARAMETERS: Final[dict[str, tuple[Parameter, ...]]] = {
-    "firewall": (
-        Parameter("rules", "list of up to 4096", "empty", "The first matching rule applies."),
-        Parameter(
-            "rules[].action",
-            _ACTION,
-            "`allow`",
-            "`deny` drops the packet. `reject` also [replies](../chains/functions.md#reply-to-senders) "
-            "with a TCP reset or an ICMP error.",
-        ),
-        *_MATCH,
-        Parameter("default", _ACTION, "`deny`", "Action if no rule matches. Non-IP frames always pass."),
-        Parameter("is_stateful", _FLAG, "`true`", "Allow the replies and ICMP errors of allowed flows."),
-        _CONNECTIONS_MAX,
+_MONITOR: Final = _object(
+    collector=_text(
+        "Collector",
+        "Where to [export flows](../chains/functions.md#flow-export), as IPFIX over UDP.",
+        examples=["192.0.2.9:4739"],
+        x_values="`192.0.2.9:4739` or `[2001:db8::9]:4739`",
     ),
-    "monitor": (
-        Parameter(
-            "collector",
-            "`192.0.2.9:4739` or `[2001:db8::9]:4739`",
-            "none",
-            "Where to [export flows](../chains/functions.md#flow-export), as IPFIX over UDP.",
-        ),
-        _flows_max(65536),
-        _BOTH_DIRECTIONS,
+    both_directions=_both_directions("Also count return traffic."),
+    flows_max=_flows_max(65536),
+)
+
+_SIGNATURE: Final = _object(
+    "name",
+    name=_text("Name", "Unique name of the signature.", maxLength=64),
+    pattern=_text(
+        "Text",
+        "The pattern as text. Set this or `pattern_hex`.",
+        examples=["/etc/passwd"],
+        format="verbatim",
+        x_values="1 to 128 bytes",
     ),
-    "ids": _SIGNATURES,
-    "ips": _SIGNATURES,
-    "dpi": _SIGNATURES,
-    "load_balancer": (
-        Parameter("vip", "IPv4 or IPv6 address", REQUIRED, "Virtual address that clients connect to."),
-        Parameter("port", "0 to 65535", "0", "Port of the service; 0 means any."),
-        Parameter("proto", _PROTOCOL, "any", "IP protocol of the service."),
-        Parameter("backends", "list of 1 to 256", REQUIRED, "Servers behind the virtual address."),
-        Parameter("backends[].address", "address", REQUIRED, "Unique, and of the same IP version as `vip`."),
-        Parameter("backends[].weight", "1 to 100", "1", "Relative share of new flows."),
-        Parameter(
-            "checks_backends",
-            _FLAG,
-            "`false`",
-            "Leave out [backends that do not answer](../chains/functions.md#backend-checks).",
-        ),
-        _CONNECTIONS_MAX,
+    pattern_hex=_text("Or hex bytes", "The pattern in hexadecimal.", x_values="1 to 128 bytes"),
+    proto=_protocol("Match only this IP protocol."),
+    dst_port=_ports("Destination ports", "Match only these destination ports."),
+    severity=_text("Severity", "`critical` means `high`.", enum=["low", "medium", "high"], default="medium"),
+)
+_DETECTOR: Final = _object(
+    signatures=_list(
+        "Signatures", "Literal byte patterns to find in payloads.", _SIGNATURE, 1024, x_item="signature"
     ),
-    "nat": (
-        Parameter("inside", "IPv4 prefix", REQUIRED, "Source addresses to translate."),
-        Parameter("public", "IPv4 address", REQUIRED, "Translated source address, outside `inside`."),
-        Parameter("port_low", "1 to 65535", "1024", "First port of the pool."),
-        Parameter("port_high", "`port_low` to 65535", "65535", "Last port of the pool."),
-        Parameter("pool_parts", "1 to 8", "1", "Divides the pool. The portal sets it for several instances."),
-        Parameter("pool_part", "0 to `pool_parts` - 1", "0", "The part that new connections use; likewise."),
+    flows_max=_flows_max(16384),
+)
+
+_BACKEND: Final = _object(
+    "address",
+    address=_text("Address", "Unique, and of the same IP version as `vip`.", x_values="address"),
+    weight=_whole("Weight", "Relative share of new flows.", 1, 100, default=1),
+)
+_LOAD_BALANCER: Final = _object(
+    "vip",
+    "backends",
+    vip=_text(
+        "Virtual address",
+        "The address that clients connect to.",
+        examples=["192.168.0.1"],
+        x_values="IPv4 or IPv6 address",
     ),
-    "vpn": (
-        Parameter(
-            "key", "16 to 128 characters", REQUIRED, "Secret key. Encrypted at rest and never displayed."
-        ),
-        Parameter("spi", "256 to 4294967295", "256", "Security parameter index in the added header."),
+    proto=_protocol("IP protocol of the service."),
+    port=_whole("Port", "Port of the service; 0 means any.", 0, 65535, default=0),
+    backends=_list(
+        "Backends", "Servers behind the virtual address.", _BACKEND, 256, minItems=1, x_item="backend"
     ),
-    "url_filter": (
-        Parameter(
-            "blocked",
-            "list of up to 65536",
-            "empty",
-            "`example.com` blocks a domain and its subdomains; `example.com/private` blocks a path prefix (HTTP only). "
-            "A scheme or port is ignored.",
-        ),
-        Parameter(
-            "blocks_quic", _FLAG, "`false`", "Block QUIC, so that browsers use TCP. Otherwise HTTP/3 passes."
-        ),
-        _flows_max(16384),
+    checks_backends=_flag(
+        "Check backends",
+        "Leave out [backends that do not answer](../chains/functions.md#backend-checks). "
+        "Turn it off for UDP services that never answer.",
+        x_preselected=True,
+        x_without="does not check its backends",
     ),
-    "rate_limiter": (
-        Parameter("rate_bps", "1000 to 1000000000000", REQUIRED, "Rate limit in bit/s of IP packets."),
-        Parameter("burst_bytes", "64 to 1073741824", "100000", "Size of the token bucket."),
-        _BOTH_DIRECTIONS._replace(description="Also limit return traffic, with a bucket of its own."),
+    flows_max=_CONNECTIONS_MAX,
+)
+
+_NAT: Final = _object(
+    "inside",
+    "public",
+    inside=_text(
+        "Inside prefix", "Source addresses to translate.", examples=["10.0.0.0/8"], x_values="IPv4 prefix"
     ),
-    "header_enrichment": (
-        Parameter("rules", "list of up to 1024", "empty", "The first matching rule applies."),
-        Parameter("rules[].dscp", "0 to 63", REQUIRED, "DSCP value to set. ECN bits are kept."),
-        *_MATCH,
-        Parameter("default", "0 to 63", "unchanged", "DSCP value if no rule matches."),
+    public=_text(
+        "Public address",
+        "Translated source address, outside the inside prefix.",
+        examples=["192.0.2.1"],
+        x_values="IPv4 address",
     ),
-    "waiter": (
-        Parameter("wait_us", "0 to 1000000", "1000", "Delay per packet, in microseconds."),
-        Parameter("is_varying", _FLAG, "`false`", "Use an exponentially distributed delay with that mean."),
+    port_low=_whole("First port", "First port of the pool.", 1, 65535, default=1024, x_advanced=True),
+    port_high=_whole(
+        "Last port",
+        "Last port of the pool.",
+        1,
+        65535,
+        default=65535,
+        x_values="`port_low` to 65535",
+        x_advanced=True,
     ),
-    "nftables": (
-        Parameter(
-            "ruleset",
-            "up to 12288 bytes",
-            REQUIRED,
-            "`nft` rules in tables of the `bridge` family. They may match header fields, count, accept and drop.",
-        ),
-        _BOTH_DIRECTIONS._replace(description="Also filter return traffic. It enters at the port `in` too."),
+    pool_parts=_whole(
+        "Pool parts",
+        "Divides the pool. The portal sets it for several instances.",
+        1,
+        8,
+        default=1,
+        x_advanced=True,
     ),
-    "ngrep": (
-        Parameter("pattern", "up to 512 characters", REQUIRED, "Regular expression to find in payloads."),
-        Parameter("is_ignoring_case", _FLAG, "`false`", "Match case-insensitively."),
+    pool_part=_whole(
+        "Part in use",
+        "The part that new connections use. The portal sets it too.",
+        0,
+        7,
+        default=0,
+        x_values="0 to `pool_parts` - 1",
+        x_advanced=True,
     ),
+)
+
+_VPN: Final = _object(
+    "key",
+    key=_text("Key", "Secret key. Encrypted at rest and never displayed.", minLength=16, maxLength=128),
+    spi=_whole(
+        "SPI", "Security parameter index in the added header.", 256, 2**32 - 1, default=256, x_advanced=True
+    ),
+)
+
+_URL_FILTER: Final = _object(
+    blocked=_list(
+        "Blocked websites",
+        "`example.com` blocks a domain and its subdomains; `example.com/private` blocks a path prefix (HTTP only). "
+        "A scheme or port is ignored.",
+        {"type": "string", "format": "website"},
+        65536,
+        examples=[["example.com", "example.org/private"]],
+    ),
+    networks=NETWORKS,
+    blocks_quic=_flag(
+        "Block QUIC",
+        "Browsers then use TCP. Otherwise HTTP/3 passes.",
+        x_preselected=True,
+        x_without="lets HTTP/3 pass",
+    ),
+    sources=_property(
+        "array",
+        "Only these sources",
+        "Prefixes of the clients to filter, instead of networks by name.",
+        items={"type": "string", "format": "ip-network"},
+        x_values="list of prefixes",
+        x_unset="all",
+        x_advanced=True,
+    ),
+    flows_max=_flows_max(16384),
+)
+
+_RATE_LIMITER: Final = _object(
+    "rate_bps",
+    rate_bps=_property(
+        "",
+        "Rate limit",
+        "Counts the bits of IP packets. A number without a unit is in bit/s.",
+        format="bit-rate",
+        examples=[10_000_000],
+        x_values="1 kbit/s to 1 Tbit/s",
+    ),
+    burst_bytes=_whole("Burst", "Size of the token bucket.", 64, 1 << 30, default=100_000, x_unit="bytes"),
+    both_directions=_both_directions("Also limit return traffic, with a bucket of its own."),
+)
+
+_MARKING_RULE: Final = _object(
+    "dscp",
+    dscp=_whole("DSCP", "DSCP value to set. ECN bits are kept.", 0, 63, examples=[46]),
+    src=_prefix("Source"),
+    dst=_prefix("Destination"),
+    proto=_protocol("IP protocol."),
+    dst_port=_ports("Destination ports", "Destination port."),
+    src_port=_ports("Source ports", "Source port."),
+)
+_HEADER_ENRICHMENT: Final = _object(
+    rules=_list("Rules", "The first matching rule applies.", _MARKING_RULE, 1024, x_item="rule"),
+    default=_whole("Default DSCP", "DSCP value if no rule matches.", 0, 63, x_unset="unchanged"),
+)
+
+_WAITER: Final = _object(
+    wait_us=_whole("Delay", "Delay per packet, in microseconds.", 0, 1_000_000, default=1000, x_unit="µs"),
+    is_varying=_flag("Varying", "Use an exponentially distributed delay with that mean."),
+)
+
+_RULESET_EXAMPLE: Final = """\
+table bridge filter {
+  chain forward {
+    type filter hook forward priority 0; policy accept;
+    tcp dport 23 counter drop comment "telnet"
+  }
+}
+"""
+_NFTABLES: Final = _object(
+    "ruleset",
+    ruleset=_text(
+        "Rule set (nft)",
+        "`nft` rules in tables of the `bridge` family. They may match header fields, count, accept and drop. "
+        "Packets enter at the port `in` and leave at `out`.",
+        format="multiline",
+        examples=[_RULESET_EXAMPLE],
+        x_values="up to 12288 bytes",
+    ),
+    both_directions=_both_directions("Also filter return traffic. It enters at the port `in` too."),
+)
+
+# TABLE: implementation -> the schema of its parameters. Programs have theirs in their manifests.
+SCHEMAS: Final[dict[str, Property]] = {
+    "firewall": _FIREWALL,
+    "monitor": _MONITOR,
+    "ids": _DETECTOR,
+    "ips": _DETECTOR,
+    "dpi": _DETECTOR,
+    "load_balancer": _LOAD_BALANCER,
+    "nat": _NAT,
+    "vpn": _VPN,
+    "url_filter": _URL_FILTER,
+    "rate_limiter": _RATE_LIMITER,
+    "header_enrichment": _HEADER_ENRICHMENT,
+    "waiter": _WAITER,
+    "nftables": _NFTABLES,
 }
