@@ -17,7 +17,7 @@ TASKS = (
     Task("Block a host", "/wan/lan-hosts/", "unblock client device MAC address quarantine", ADMIN),
     Task("See the availability report", "/wan/report/", "SLA uptime monthly provider outages", by_site=True),
     _on_tab("wan", "Check a site's links", "uplink status latency RTT packet loss jitter failovers"),
-    _on_tab("wan", "Test a failover", "link drill", UserRole.OPERATOR),
+    _on_tab("wan", "Test a failover", "link simulate outage", UserRole.OPERATOR),
     _on_tab("wan", "Add an uplink", "new link provider ISP line LTE cellular DSL fiber", ADMIN),
     _on_tab("wan", "Configure Internet access", "local break-out breakout NAT health check", ADMIN),
     _on_tab("wan", "Configure QoS", "traffic class shaping priority prioritise bandwidth limit VoIP", ADMIN),

@@ -16,6 +16,7 @@ from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.overview.navigation.menu import Group, branch_of
 
 _SITE: Final = re.compile(r"/sites/([0-9]{1,18})/")
+_SITE_TAB: Final = re.compile(r"^(/sites/[0-9]+/).+")
 _DEVICE: Final = re.compile(r"/devices/([0-9]{1,18})/")
 _SECTION: Final = re.compile(r"/config/objects/([^/]+)/")
 
@@ -44,7 +45,7 @@ def place_of(request: HttpRequest, menu: Sequence[Group], given: Sequence[Crumb]
     """
     path, back = request.path, _path_of(back)
     branch = branch_of(menu, path)
-    if not given and (owner := _object_crumb(request.user, back)):
+    if not given and (owner := _object_crumb(request.user, _SITE_TAB.sub(r"\1", back))):
         given = [owner]
     if given:
         branch = branch_of(menu, _path_of(given[0].url)) or branch

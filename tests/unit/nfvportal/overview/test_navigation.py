@@ -74,6 +74,7 @@ def test_breadcrumbs_follow_the_menu_and_the_path() -> None:
         "/config/objects/links/add/": ["Home", "Settings", "Links"],
         f"/sites/{site.pk}/": ["Home", "Sites"],
         f"/sites/{site.pk}/edit/": ["Home", "Sites", "Lyon"],
+        f"/config/objects/links/add/?back=/sites/{site.pk}/wan/": ["Home", "Sites", "Lyon"],
         f"/config/objects/devices/{device.pk}/": ["Home", "Devices", device.name],
     }
     for path, expected in above.items():
