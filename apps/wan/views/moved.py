@@ -13,8 +13,8 @@ from nfvportal.portal.overview.site_page import tab_redirect
 @role_required(Role.VIEWER, by_site=True)
 def pair(request: HttpRequest, name: str, tab: str) -> HttpResponse:
     """Lead to a tab of the branch, or of the headquarters if the user may see only that."""
-    ends = pairs_of(request.user).values_list("gateway_a__site", "gateway_b__site")
-    site_ids = get_object_or_404(ends, name=name)
+    row = get_object_or_404(pairs_of(request.user).select_related("gateway_a", "gateway_b"), name=name)
+    site_ids = row.gateway_a.site_id, row.gateway_b.site_id
     return tab_redirect(request, shown_at(request.user, site_ids), tab, focus=name)
 
 

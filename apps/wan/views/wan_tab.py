@@ -9,8 +9,8 @@ from django.utils.text import capfirst
 from apps.wan.engine.internet_policy import HEADQUARTERS
 from apps.wan.forms.uplinks import end_at
 from apps.wan.models import GatewayRouting, SitePair, WanLink
-from apps.wan.overview import link_summaries, site_links
 from apps.wan.selectors.link_badges import BADGES
+from apps.wan.selectors.link_summaries import link_summaries, links_section
 from apps.wan.specs.internet import effective_mode, uses_mode
 from apps.wan.views.failovers import failover_blocks
 from apps.wan.views.gateway_panels import GatewayPanels, gateway_panels
@@ -32,7 +32,7 @@ def uplinks(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
 def pair_details(request: HttpRequest, site: Site) -> Iterator[SiteBlock | SitePanel]:
     """Yield the blocks of the pair in focus; without one, the links of a headquarters that need attention most."""
     if (pair := pair_in_focus(request, site)) is None:
-        section = site_links(site, request.user)
+        section = links_section(site, request.user)
         actions = [Cell(f"Show all {section.total:,}", section.url)] if section.total else []
         yield SitePanel(
             section.title, section.columns, section.rows, "No site pair ends here yet.", actions=actions
