@@ -108,7 +108,7 @@ MANIFEST = AppManifest(
         "chains.classifier": AgentRole(
             "apps.chains.agent.classifier.role:Classifier",
             spec="apps.chains.specs:classifier_spec",
-            summary="apps.chains.specs:classifier_words",
+            summary="apps.chains.spec_words:classifier_words",
             description="Forwards traffic between two interfaces and sends matching packets through chains.",
             requires="numba; the interfaces of its attachment point; one named `fabric` for separate servers.",
             python_packages={"numba": "python3-numba"},
@@ -122,7 +122,7 @@ MANIFEST = AppManifest(
         "chains.server": AgentRole(
             "apps.chains.agent.server.role:Server",
             spec="apps.chains.specs:server_spec",
-            summary="apps.chains.specs:server_words",
+            summary="apps.chains.spec_words:server_words",
             description="Runs the network functions of service chains.",
             requires="numba; `nft` or `ngrep` for those NF types; an interface `fabric` to a separate classifier.",
             python_packages={"numba": "python3-numba"},
@@ -144,14 +144,14 @@ MANIFEST = AppManifest(
         "chains.switch": AgentRole(
             "apps.chains.agent.switch.role:Switch",
             spec="apps.chains.specs:switch_spec",
-            summary="apps.chains.specs:switch_words",
+            summary="apps.chains.spec_words:switch_words",
             description="Replicates frames on the fabric for parallel branches that run on several servers. Optional.",
             requires="A Linux bridge (Linux 5.11 or newer for multicast groups) or Open vSwitch.",
         ),
         "chains.traffic": AgentRole(
             "apps.chains.agent.traffic:Traffic",
             spec="apps.chains.specs:traffic_spec",
-            summary="apps.chains.specs:traffic_words",
+            summary="apps.chains.spec_words:traffic_words",
             description="Sends or receives the demo's chain traffic.",
             requires="Demo only.",
         ),

@@ -11,7 +11,6 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from django.db.models import Q
-from django.template.defaultfilters import pluralize
 
 from apps.chains.coverage import coverage_of, mode_of
 from apps.chains.engine.analysis.overlap import Rule
@@ -63,7 +62,6 @@ from apps.chains.store_specs import store_views
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import read_record, write_record
 from nfvportal.portal.demo.demo import is_demo, is_traffic_heavy
-from nfvportal.portal.inventory.desired import Spec, Words
 from nfvportal.portal.inventory.models import Device, Interface
 from nfvportal.portal.inventory.selectors import links_of
 from nfvportal.portal.inventory.standby import active_ids
@@ -285,19 +283,6 @@ def _virtual_mac(device: str, role: str) -> str:
     return (b"\x02" + hashlib.sha256(f"{device} {role}".encode()).digest()[:5]).hex(":")
 
 
-def classifier_words(device: Device, spec: Spec | None) -> Words:
-    """Return the spec of ``chains.classifier`` in words."""
-    pages = _pages(spec)
-    if not pages:
-        return Words("Forwards all traffic unchanged: no chain is deployed")
-    return Words(f"Classifies traffic for {len(pages)} chain{pluralize(pages)}", pages)
-
-
-def _pages(spec: Spec | None) -> dict[str, str]:
-    names = sorted({path["chain"] for path in spec["paths"]}) if spec else []
-    return {name: f"/chains/{name}/" for name in names}
-
-
 def server_spec(device: Device) -> dict[str, Any]:
     """Return the spec of ``chains.server``; while no chain needs the server, it measures what plans need.
 
@@ -366,16 +351,6 @@ def _views(device: Device, nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any] |
     return views or None
 
 
-def server_words(device: Device, spec: Spec | None) -> Words:
-    """Return the spec of ``chains.server`` in words."""
-    if spec is None or not spec["paths"]:
-        return Words("Idle: no network functions are deployed here")
-    nfs, pages = spec["nfs"], _pages(spec)
-    return Words(
-        f"Runs {len(nfs)} network function{pluralize(nfs)} of {len(pages)} chain{pluralize(pages)}", pages
-    )
-
-
 def switch_spec(device: Device) -> dict[str, Any]:
     """Return the spec of ``chains.switch``: which frames it copies to which ports; with two switches, none."""
     rows = _installed(Deployment.objects.filter(is_installed=True), device)
@@ -386,14 +361,6 @@ def switch_spec(device: Device) -> dict[str, Any]:
         found = groups_of(row.table, row.path, row.deployment.epoch)
         groups |= {mac: list(members) for mac, members in switch_groups(found, named).items()}
     return {"groups": groups}
-
-
-def switch_words(device: Device, spec: Spec | None) -> Words:
-    """Return the spec of ``chains.switch`` in words."""
-    groups = spec["groups"] if spec else {}
-    if not groups:
-        return Words("Fabric switch with no multicast groups")
-    return Words(f"Fabric switch with {len(groups)} multicast group{pluralize(groups)}")
 
 
 def suricata_spec(device: Device) -> dict[str, Any]:
@@ -407,15 +374,6 @@ def traffic_spec(device: Device) -> dict[str, Any] | None:
     if spec is None or spec["part"] != "sender" or not is_demo():
         return spec
     return {**spec, "rate_pps": DEMO_HEAVY_PPS if is_traffic_heavy("chains.traffic") else DEMO_TRICKLE_PPS}
-
-
-def traffic_words(device: Device, spec: Spec | None) -> Words:
-    """Return the spec of ``chains.traffic`` in words."""
-    if spec is None:
-        return Words("Idle: not part of the demo")
-    if spec["part"] == "sender":
-        return Words(f"Sends {spec['rate_pps']:g} packets per second of demo traffic into the chains")
-    return Words("Receives the demo traffic of the chains")
 
 
 def servers_of(table: OperatorTable) -> set[str]:

@@ -23,7 +23,7 @@ CORE_PARTS: Final = (
     SitePart("Security", f"{_HERE}.drop_log:site_part", 490),
     SitePart("Devices", f"{_HERE}.site_parts:devices", 610),
     SitePart("Devices", f"{_HERE}.site_parts:links", 690),
-    SitePart("Tools", f"{_HERE}.explain.views:explain", 790),
+    SitePart("Tools", f"{_HERE}.explain.views:site_part", 790),
     SitePart("History", f"{_HERE}.timeline_parts:timeline", 810),
     SitePart("History", f"{_HERE}.site_parts:changes", 820),
     SitePart("History", f"{_HERE}.site_parts:events", 830),

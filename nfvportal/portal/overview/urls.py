@@ -3,6 +3,7 @@
 from django.urls import path
 
 from nfvportal.portal.overview import event_views, site_removal, timeline_views, views
+from nfvportal.portal.overview.explain.views import explain
 
 urlpatterns = [
     path("", views.index, name="overview"),
@@ -10,12 +11,7 @@ urlpatterns = [
     path("sites/<int:pk>/", views.site, name="site"),
     path("sites/<int:pk>/history/", views.site, {"tab": "history"}, name="site-timeline"),
     path("sites/<int:pk>/timeline/", views.moved_to_tab, {"tab": "history"}),
-    path(
-        "sites/<int:pk>/explain/",
-        views.moved_to_tab,
-        {"tab": "tools", "anchor": "explain"},
-        name="site-explain",
-    ),
+    path("sites/<int:pk>/explain/", explain, name="site-explain"),
     path("sites/<int:pk>/findings/", timeline_views.findings, name="site-findings"),
     path("sites/<int:pk>/edit/", views.site_edit, name="site-edit"),
     path("sites/<int:pk>/remove/", site_removal.remove, name="site-remove"),

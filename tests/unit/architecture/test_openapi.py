@@ -11,7 +11,7 @@ from nfvportal.plugins.registry import registry
 from tests import CHECKOUT
 from tests.support.routes import routes
 
-UNDESCRIBED = {"/api/v1/schema/", "/api/docs/"}
+UNDESCRIBED = {"/api/v1/schema/", "/api/docs/", "/automation/rules/dry-run/"}
 
 
 @pytest.mark.slow

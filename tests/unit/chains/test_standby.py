@@ -2,6 +2,7 @@
 
 import pytest
 
+import apps.chains.tasks  # noqa: F401 (registers the tasks that ingest samples)
 from apps.chains.models import AttachmentPoint, LatencySample
 from apps.chains.services import losses
 from apps.chains.services.attachments import attachment_save

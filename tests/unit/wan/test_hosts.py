@@ -75,7 +75,7 @@ def test_the_page_has_what_is_known_of_a_host(admin, host):
         MAC,
         "3.0 MB",
         RULE,
-        "Drops by a chain",
+        "Blocked connections",
         "a trojan",
         ">Reserve<",
         ">Block<",

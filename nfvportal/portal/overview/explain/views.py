@@ -5,16 +5,18 @@ from typing import Any, Final, cast
 
 from django import forms
 from django.contrib.auth.models import User
-from django.http import HttpRequest
+from django.http import HttpRequest, HttpResponse
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.trace_records import PROTOCOLS
 from nfvportal.plugins import SiteBlock
+from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.interfaces.contract import Caller
 from nfvportal.portal.interfaces.services import query_run
 from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.overview.explain.queries import DEFAULT_SOURCE_PORT, devices_of
 from nfvportal.portal.overview.site_blocks import is_refresh
+from nfvportal.portal.overview.site_page import tab_redirect, visible_site
 
 # Verdict -> the state that colours it.
 STATES: Final = {"dropped": "down", "drop": "down", "depends": "degraded", "unknown": "unknown"}
@@ -51,7 +53,13 @@ class PacketForm(forms.Form):
         cast(forms.ChoiceField, self.fields["device"]).choices = choices
 
 
-def explain(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
+@role_required(Role.VIEWER, by_site=True)
+def explain(request: HttpRequest, pk: int) -> HttpResponse:
+    """Lead from the former page to the tab."""
+    return tab_redirect(request, visible_site(request.user, pk).pk, "tools", "explain")
+
+
+def site_part(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
     """Yield the form and, for the packet in the query string, each device's verdict and steps."""
     if is_refresh(request):
         return

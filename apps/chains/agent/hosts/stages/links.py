@@ -22,7 +22,7 @@ GRO_WAIT_NS: Final = 100_000
 # Above this rate, a thread takes what follows a program off its CPU. Waking that would delay a lone packet.
 THREADED_FROM_PPS: Final = 10_000
 # Interfaces are deleted as a group: the kernel then waits only once for the packets in them.
-_DOOMED_GROUP: Final = 0x4E46_5644
+_DOOMED_GROUP: Final = 0x6E66_7664
 _SIOCGIFFLAGS, _IFF_RUNNING = 0x8913, 0x40
 _in_use: set[str] = set()
 
