@@ -96,8 +96,8 @@ class Operator:
     def page(self, path: str) -> str:
         """Return a page, or the tab of a site that its address leads to."""
         status, headers, page = self.browser.request("GET", path)
-        if status == 302 and headers["Location"].startswith("/sites/"):
-            return self.page(headers["Location"].partition("#")[0])
+        if status == 302 and headers["location"].startswith("/sites/"):
+            return self.page(headers["location"].partition("#")[0])
         assert status == 200, (path, status)
         return page.decode()
 

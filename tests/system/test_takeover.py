@@ -59,7 +59,7 @@ def install_numba(folder):
 
 
 def text_of(operator, path):
-    return html.unescape(re.sub("<[^>]+>", "", operator.browser.request("GET", path)[2].decode()))
+    return html.unescape(re.sub("<[^>]+>", "", operator.page(path)))
 
 
 def active():
