@@ -27,6 +27,8 @@ from nfvportal.lab.launch import LabForbidden
 from tests.bed.processes import run
 
 CLONE_FS: Final = 0x200
+# For a test's own namespace: some kernels start with Multipath TCP off.
+MPTCP_ON: Final = "sysctl -eqw net.mptcp.enabled=1"
 MACHINES: Final = Path("/run/netns")
 MANAGEMENT: Final = "management"  # a bridge with the portal's address
 PORTAL_ADDRESS: Final = "10.255.7.1"
@@ -107,6 +109,7 @@ def add_machines(*names: str) -> None:
     for name in names:
         run("ip", "netns", "add", name)
         ip(name, "link set lo up")
+        run(*inside(name, *MPTCP_ON.split()))
 
 
 def remove_machine(name: str) -> None:

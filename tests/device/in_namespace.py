@@ -17,6 +17,7 @@ from nfvportal.datapath.linux.syscalls import (
     CLONE_NEWUSER,
     make_mounts_private,
     unshare,
+    write_sysctls,
 )
 from nfvportal.lab.isolation import probe_isolation
 from tests.support.waiting import wait_until
@@ -78,6 +79,7 @@ def enter() -> None:
         Path("/proc/self/uid_map").write_text(f"0 {user_id} 1")
         Path("/proc/self/gid_map").write_text(f"0 {group_id} 1")
     ip("link set lo up")
+    write_sysctls({"net/mptcp/enabled": "1"})  # some kernels start with it off
 
 
 def _private_wireguard_sockets() -> None:

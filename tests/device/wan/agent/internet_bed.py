@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from nfvportal.datapath.linux.syscalls import CLONE_NEWNET
-from tests.bed.network import SOCKETS, WITH_OWN_SOCKETS
+from tests.bed.network import MPTCP_ON, SOCKETS, WITH_OWN_SOCKETS
 from tests.bed.processes import run
 from tests.device.wan.agent.tunnel_bed import HEADQUARTERS, spec_of
 from tests.support.journal import journal_of
@@ -125,6 +125,7 @@ class InternetBed:
         for node in self.setup:
             run("ip", "netns", "add", self.namespace(node))
             self.run(node, "ip link set lo up")
+            self.run(node, MPTCP_ON)
         for near, far in self.wires:
             self.run(
                 near[0], f"ip link add {near[1]} type veth peer name {far[1]} netns {self.namespace(far[0])}"

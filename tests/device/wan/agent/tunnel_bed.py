@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from apps.wan.agent.gateway import Gateway
-from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, unshare
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, unshare, write_sysctls
 from tests.device.in_namespace import ip
 from tests.support.waiting import wait_until
 from tests.unit.wan.agent.specs import GATEWAY, Context, changed
@@ -103,6 +103,7 @@ def elsewhere(live: Callable[[Callable[[], object]], None]) -> Iterator[tuple[in
         try:
             os.close(end)
             unshare(CLONE_NEWNET)
+            write_sysctls({"net/mptcp/enabled": "1"})
             os.write(is_ready, b"1")
             os.read(go, 1)
             live(lambda: os.read(go, 1))
