@@ -97,7 +97,7 @@ def _carry_through(row: Deployment, progress: Progress, checkpoint: Callable[[],
         _wait(lambda: deployments.devices_note(row), ANSWER_WITHIN_S, lambda: None, lambda: "")
     progress(0.9, "removing the old epoch")
     deployments.deployment_finish(row, told)
-    progress(1.0, f"epoch {row.epoch} is live")
+    progress(1.0, f"deployment {row.epoch} is live")
 
 
 def install_wait(row: Deployment, progress: Callable[[str], None], checkpoint: Callable[[], None]) -> None:

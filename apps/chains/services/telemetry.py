@@ -102,6 +102,7 @@ def _hop(
         counters={
             "answered_at_s": _answered_at_s(row, known.counters if known else {}),
             "received_at_s": _received_at_s(row, known.counters if known else {}),
+            "rate_pps": _rate_pps(row, known),
             "kind": row["kind"],
             "nf": row["nf"] or "",
             **{name: row[name] for name in SERVER_COUNTS},
@@ -112,6 +113,14 @@ def _hop(
         },
         recent=[*(known.recent if known else []), *medians][-RECENT_KEPT:],
     )
+
+
+def _rate_pps(row: dict[str, Any], known: HopLatest | None) -> float | None:
+    """Return the rate since the last report. A counter that began anew has none."""
+    if known is None or row["in"] < known.counters.get("in", 0):
+        return None
+    elapsed_s = row["at_s"] - known.at.timestamp()
+    return float((row["in"] - known.counters.get("in", 0)) / elapsed_s) if elapsed_s > 0.01 else None
 
 
 def _answered_at_s(row: dict[str, Any], before: dict[str, Any]) -> float:

@@ -119,3 +119,12 @@ def test_replies_are_counted_for_themselves(row: Deployment) -> None:
         (1, True),
         (2, True),
     ]
+
+
+def test_a_hop_has_a_rate_unless_its_counter_began_anew(row):
+    now_s = time.time()
+    for at_s, counts in ((now_s - 2, [100, 90]), (now_s, [300, 5])):
+        ingest_server_samples(
+            device_id=device_id(row.servers[0]), columns=server_columns(row, at_s, **{"in": counts})
+        )
+    assert [hop["rate_pps"] for hop in hop_list(row.chain, row.epoch)] == [pytest.approx(100, 0.01), None]
