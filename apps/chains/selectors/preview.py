@@ -10,6 +10,7 @@ from nfvportal.portal.accounts.sealing import without_secrets
 from nfvportal.portal.config.changes.diffs import Differ, Line
 from nfvportal.portal.config.models import ChangeRecord
 
+_NFS_LABEL: Final = "Network functions"
 # The preview of a chain's first deployment shows only what decides the fate of traffic.
 _FIRST_SHOWN: Final = ("attachment", "match", "priority", "nfs")
 
@@ -44,7 +45,21 @@ def definition_changes(live: Plan | None, plan: Plan) -> list[Line]:
 
 def _lines(action: str, before: dict[str, Any], after: dict[str, Any]) -> list[Line]:
     record = ChangeRecord(section="chains.chains", key=[""], action=action, before=before, after=after)
-    return [line for line in Differ()(record).lines if line.removed != line.added]
+    lines = [line for line in Differ()(record).lines if line.removed != line.added]
+    names = dict.fromkeys(nf["name"] for each in (after, before) for nf in each.get("nfs", ()))
+    of_nfs = [line for line in lines if names and line.label == _NFS_LABEL]
+    by_nf = [_of_nf(name, line) for line in of_nfs for name in names]
+    return [line for line in (*lines, *by_nf) if line not in of_nfs and (line.removed or line.added)]
+
+
+def _of_nf(name: str, line: Line) -> Line:
+    """Return the part of the line of all network functions that is about one."""
+    prefix = f"{name}, "
+    removed, added = (
+        [text.removeprefix(prefix) for text in texts if text.startswith(prefix)]
+        for texts in (line.removed, line.added)
+    )
+    return Line(name, removed, added)
 
 
 def _changed_secrets(before: Definition, after: Definition) -> Iterator[str]:

@@ -1,11 +1,24 @@
 // Asks the portal what it thinks of a draft, shortly after the last edit; an answer to an older draft is never shown.
 
+import { find, make } from "../dom.js";
 import { ProblemError, failureWords } from "../rest.js";
-import { analyse, whatIf } from "./api.js";
 import { bodyOf } from "./model.js";
+import { fetchPart } from "./parts.js";
 
 const QUIET_MS = 250;
 const UNNAMED = "unnamed";
+
+/** Let the server render a part for a draft; resolves to an element that holds it. */
+async function renderDraft(part, body, signal) {
+  const headers = { "Content-Type": "application/json", "X-CSRFToken": find('meta[name="csrf-token"]').content };
+  return make("div", null, await fetchPart({ part }, { path: "/chains/new/", method: "POST", headers, body: JSON.stringify(body), signal }));
+}
+
+function answerOf(part) {
+  const { result, servers } = part.firstElementChild.dataset;
+  const candidates = servers.split(" ").filter(Boolean).map((name) => ({ name }));
+  return { kind: result, candidates, best: { candidates }, part };
+}
 
 export class Advisor {
   /** Args: show({state, pairs, answer, errors, words}), called with every change; state: waiting, asking, fresh, refused, away. */
@@ -37,11 +50,11 @@ export class Advisor {
     this.control = control;
     const body = { ...bodyOf(draft), name: draft.name || UNNAMED };
     try {
-      const analysed = await analyse(body, control.signal);
+      const pairs = await renderDraft("pairs", body, control.signal);
       if (this.control !== control) return;
-      this.show({ state: "asking", pairs: analysed.pairs });
-      const answer = await whatIf(body, control.signal);
-      if (this.control === control) this.show({ state: "fresh", pairs: analysed.pairs, answer });
+      this.show({ state: "asking", pairs });
+      const answer = answerOf(await renderDraft("plan", body, control.signal));
+      if (this.control === control) this.show({ state: "fresh", answer });
     } catch (error) {
       if (control.signal.aborted || this.control !== control) return;
       const isRefused = error instanceof ProblemError && error.status < 500;

@@ -21,22 +21,14 @@ async function everything(path) {
 }
 
 export const nfTypes = () => everything(`${BASE}/nf-types/?page_size=200`);
-export const installedTypes = async () => (await call("GET", `${BASE}/installed-types/`)).servers;
 export const nfTypeCreate = (body) => call("POST", `${BASE}/nf-types/`, body);
 export const nfTypeChange = (slug, version, body) => call("PATCH", `${BASE}/nf-types/${part(slug)}/`, body, ifMatch(version));
-export const nfTypeDelete = (slug, version) => call("DELETE", `${BASE}/nf-types/${part(slug)}/`, undefined, ifMatch(version));
 
 export const chainGet = (name) => call("GET", chainPath(name));
 export const chainCreate = (body) => call("POST", `${BASE}/chains/`, body);
 export const chainSave = (name, version, body) => call("PUT", chainPath(name), body, ifMatch(version));
 export const chainDelete = (name, version) => call("DELETE", chainPath(name), undefined, ifMatch(version));
 export const chainImport = (body) => call("POST", `${BASE}/chains/import/`, body);
-export const revisions = async (name) => rowsOf(await call("GET", `${chainPath(name)}revisions/`));
-export const alertsOf = async (name, count) => rowsOf(await call("GET", `${chainPath(name)}alerts/?page_size=${count}`));
-export const restore = (name, version) => call("POST", `${chainPath(name)}restore/`, { version });
-
-export const analyse = (body, signal) => call("POST", `${BASE}/chains/analyse/`, body, { signal });
-export const whatIf = (body, signal) => call("POST", `${BASE}/chains/what-if/`, body, { signal });
 
 export const plan = (name, body) => call("POST", `${chainPath(name)}plan/`, body);
 export const rollback = (name) => call("POST", `${chainPath(name)}rollback/`);
@@ -44,12 +36,8 @@ export const remove = (name) => call("POST", `${chainPath(name)}remove/`);
 export const trace = (name) => call("POST", `${chainPath(name)}trace/`);
 export const apply = (planId) => call("POST", `${BASE}/plans/${part(planId)}/apply/`);
 export const verify = (planId) => call("POST", `${BASE}/plans/${part(planId)}/verify/`);
-export const planGet = (planId) => call("GET", `${BASE}/plans/${part(planId)}/`);
-export const plansOf = async (name) => rowsOf(await call("GET", `${BASE}/plans/?chain=${part(name)}&page_size=200`));
 
 export const place = (body) => call("POST", `${BASE}/placements/`, body);
-export const placements = async () => rowsOf(await call("GET", `${BASE}/placements/?page_size=20`));
-export const placementGet = (id) => call("GET", `${BASE}/placements/${part(id)}/`);
 
 export const jobGet = (id) => call("GET", `/api/v1/jobs/${part(id)}/`);
 export const jobCancel = (id) => call("POST", `/api/v1/jobs/${part(id)}/cancel/`);

@@ -43,6 +43,7 @@ export function showBranches(holder, hops, plan) {
   Object.assign(layout.yaxis, { type: "category", showgrid: false, ticksuffix: " " });
   Object.assign(layout.xaxis, { title: { text: `${unit}, last second` }, rangemode: "tozero" });
   const bar = (name, key, colour, shape) => ({ type: "bar", orientation: "h", name, y: rows.map((row) => row.leaf.name), x: rows.map((row) => (typeof row.hop[key] === "number" ? row.hop[key] / scale : null)), marker: { color: colour, pattern: { shape, bgcolor: colour, fgcolor: token("--surface"), solidity: 0.35 } }, hovertemplate: `%{y} ${name}: %{x:.4~g} ${unit}<extra></extra>` });
+  holder.style.minHeight = `${layout.height}px`;
   draw(holder, [bar("p99", "latency_us_p99", token("--series-1"), "/"), bar("p50", "latency_us_p50", token("--series-0"), "")], layout);
   return true;
 }

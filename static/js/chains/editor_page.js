@@ -1,39 +1,32 @@
-// The page of one chain: what it does now, the drawing board, the proposal, and its past.
+// The page of one chain: its operations, its charts and the editor. The server renders everything else.
 
-import { find, findAll, make, setText, stateChip } from "../dom.js";
+import { find, findAll, make, setText } from "../dom.js";
+import { ask, fetchNow, stream } from "../fetched_page.js";
 import { clock } from "../format.js";
-import { openLive } from "../live_status.js";
-import { failureWords } from "../rest.js";
 import { reveal } from "../tabs.js";
-import { AlertsPanel } from "./alerts_panel.js";
 import { apply, chainDelete, nfTypes, plan, remove, rollback, trace, verify } from "./api.js";
-import { followBaseline } from "./baseline.js";
 import { showBranches, showHistory, showSpread } from "./charts.js";
-import { showHistograms } from "./histograms.js";
 import { Editor } from "./editor.js";
+import { showHistograms } from "./histograms.js";
+import "./history_tab.js";
 import { JobsLine } from "./jobs_line.js";
 import { LiveChain } from "./live_model.js";
-import { showDeployment, showHops, showLiveGraph, showMeasured, showTrace, showVerdict, verdictOf } from "./live_panel.js";
-import { PastPanel } from "./past_panel.js";
+import { draftOf } from "./model.js";
+import { fetchPart, isConfirmed, onAction, showFailure } from "./parts.js";
 import { confirmPlan } from "./preview.js";
-import { showMet } from "./proposal.js";
-import { readOnlyChain } from "./read_only.js";
-import { packetRate } from "./words.js";
+import { Strip } from "./strip.js";
 
 const options = find("#chain").dataset;
 const canOperate = options.canOperate === "true";
 const { name } = options;
 const APPLY_NEXT = "applyNext";
 const model = new LiveChain();
-let stream = null;
-let jobsLine = null;
+const jobsLine = new JobsLine(find("#job-line"), stream);
 let chartsQueued = false;
 let wantsApply = false;
 let types = new Map(); // the catalogue, for those who only look
 
-function fail(what, error) {
-  find("#failure").replaceChildren(make("div", { class: "notice", "data-level": "error" }, stateChip("error", what), make("span", null, failureWords(error))));
-}
+const fail = (what, error) => showFailure(find("#failure"), what, error);
 
 /** A new chain gets an address with its first save. */
 function onSaved(chain) {
@@ -44,15 +37,18 @@ function onSaved(chain) {
 }
 
 const editor = canOperate ? new Editor({ name, onSaved }) : null;
-const alerts = name ? new AlertsPanel(name) : null;
-const past = name ? new PastPanel(name, canOperate ? { apply: askApply, restored: (chain) => editor.takeNews(chain) } : null) : null;
+const strip = canOperate ? null : new Strip(find("#strip"), null);
+
+function showReadOnly() {
+  if (model.isLoaded) strip?.show({ draft: draftOf(model.chain), types, selected: -1, badFields: [] });
+}
 
 async function loadTypes() {
   try {
     const rows = await nfTypes();
     types = new Map(rows.map((type) => [type.slug, type]));
     editor?.takeTypes(rows);
-    if (!editor && model.isLoaded) readOnlyChain(model.chain, model.plan, types);
+    showReadOnly();
     drawSample();
   } catch (error) {
     fail("NF types not loaded", error);
@@ -72,8 +68,7 @@ function drawSample() {
 async function runPlan() {
   find("#failure").replaceChildren();
   if (editor.history.isDirty && !(await editor.save())) return;
-  const job = await jobsLine.run("Plan", () => plan(name));
-  if (job?.state === "succeeded") find("#planned").scrollIntoView({ block: "nearest" });
+  await jobsLine.run("Plan", () => plan(name));
 }
 
 async function runApply(planId) {
@@ -108,42 +103,39 @@ function addSaveAndApply() {
   find("#save").after(button);
 }
 
-function askRemove() {
-  const dialog = find("#confirm-remove");
-  dialog.returnValue = "";
-  dialog.onclose = () => dialog.returnValue === "yes" && jobsLine.run("Undeploy", () => remove(name));
-  dialog.showModal();
+async function askRemove() {
+  if (await isConfirmed(find("#confirm-remove"))) await jobsLine.run("Undeploy", () => remove(name));
 }
 
-function askDelete() {
-  const dialog = find("#confirm-delete");
-  dialog.returnValue = "";
-  dialog.onclose = async () => {
-    if (dialog.returnValue !== "yes") return;
-    try {
-      await chainDelete(name, model.chain.version);
-      editor.history.reset(editor.draft);
-      location.assign("/chains/");
-    } catch (error) {
-      fail("Not deleted", error);
-    }
-  };
-  dialog.showModal();
+async function askDelete() {
+  if (!(await isConfirmed(find("#confirm-delete")))) return;
+  try {
+    await chainDelete(name, model.chain.version);
+    editor.history.reset(editor.draft);
+    location.assign("/chains/");
+  } catch (error) {
+    fail("Not deleted", error);
+  }
 }
 
 async function runVerify() {
+  find("#verified").replaceChildren();
   const job = await jobsLine.run(`Verify plan ${model.plan.id}`, () => verify(model.plan.id));
-  showMet(find("#verified"), job?.result?.met);
+  if (job?.state !== "succeeded") return;
+  try {
+    find("#verified").replaceChildren(...(await fetchPart({ part: "verified", job: job.id })));
+  } catch (error) {
+    fail("Rule hits not loaded", error);
+  }
 }
 
 async function runTrace() {
   const job = await jobsLine.run("Trace a packet", () => trace(name));
   if (job?.state !== "succeeded" || !job.result?.hops) return;
   setText(find("#job-line .job-words"), `packet ${job.result.packet_id ?? "–"}, ${job.result.hops.length} hops`);
-  model.takeTrace({ packet_id: null, at_s: stream.nowS(), ...job.result });
-  show();
-  reveal(find("#trace"));
-  find("#trace").scrollIntoView({ block: "nearest" });
+  reveal(find("#live"));
+  await fetchNow();
+  find("#trace")?.scrollIntoView({ block: "nearest" });
 }
 
 const OPERATIONS = {
@@ -157,7 +149,7 @@ const OPERATIONS = {
 };
 
 /** Whether a change of this chain is on its way to the devices. */
-const isApplying = () => ["pending", "applying"].includes(model.status);
+const isApplying = () => ["pending", "applying"].includes(model.deployment?.status);
 
 /** Which operations make sense now. */
 function showOperations() {
@@ -186,36 +178,22 @@ function showOperations() {
 
 // What is shown.
 
-function showPlanned() {
-  const { plan: newest } = model;
-  const holder = find("#planned");
-  const hasFailed = model.deployment?.status === "failed" && model.deployment.plan === newest?.id;
-  const isShown = Boolean(newest) && newest.id !== model.livePlan?.id && !isApplying() && !hasFailed;
-  holder.hidden = !isShown;
-  if (!isShown) return;
-  const key = JSON.stringify([newest.id, model.chain.version]);
-  if (holder.plannedKey === key) return;
-  holder.plannedKey = key;
-  const isOld = newest.chain_version !== model.chain.version;
-  const isPlan = newest.kind === "plan";
-  const link = make("a", { href: `/chains/plans/${newest.id}/` }, `Plan ${newest.id}`);
-  const words = isPlan ? ` is ready to apply${newest.note ? ` (${newest.note})` : ""}.` : `: ${newest.message}`;
-  holder.replaceChildren(make("div", { class: "notice", "data-level": isPlan ? (isOld ? "warning" : "ok") : "error", "data-planned": newest.kind },
-    stateChip(isPlan ? (isOld ? "warning" : "info") : "failed", isPlan ? (isOld ? "outdated plan" : "planned") : "no plan"), make("span", null, link, words)));
-}
-
 function drawCharts() {
   chartsQueued = false;
   if (!model.isLive || document.visibilityState === "hidden") return;
   const sloMs = model.chain.slo_p99_ms;
-  const isDrawn = showSpread(find("#spread"), model.newest, model.livePlan, sloMs);
-  if (!isDrawn) setText(find("#spread .empty"), "No packets measured yet.");
+  // A hidden chart has no size yet.
+  if (!find("#status").hidden) showHistory(find("#latency-history"), model.history, sloMs);
+  if (find("#counters").hidden) return;
+  if (!showSpread(find("#spread"), model.newest, model.livePlan, sloMs)) setText(find("#spread .empty"), "No packets measured yet.");
   showBranches(find("#branches"), model.hopsThere, model.livePlan);
-  if (!showHistograms(find("#histograms"), find("#histograms-table"), model.hopsThere)) setText(find("#histograms .empty"), "No packets measured in the last second.");
-  showHistory(find("#latency-history"), model.history, sloMs);
-  const isOld = stream.state === "stale" || !model.isFresh(stream.nowS());
+  if (!showHistograms(find("#histograms"), model.hopsThere)) setText(find("#histograms .empty"), "No packets measured in the last second.");
+}
+
+function showStaleness() {
+  const isOld = model.newest !== null && (stream.state === "stale" || !model.isFresh(stream.nowS()));
   find("#charts-stale").hidden = !isOld;
-  setText(find("#charts-stale"), isOld && model.newest ? `Stale: last measured at ${clock(model.newest.at_s)}.` : "");
+  setText(find("#charts-stale"), isOld ? `Stale: last measured at ${clock(model.newest.at_s)}.` : "");
 }
 
 function queueCharts() {
@@ -224,36 +202,23 @@ function queueCharts() {
   (globalThis.requestIdleCallback ?? setTimeout)(drawCharts, { timeout: 500 });
 }
 
+/** Show what a snapshot or an event changed, and let the server render the rest. */
 function show() {
-  if (!model.isLoaded) return;
-  const nowS = stream.nowS();
-  const isStale = stream.state === "stale";
-  const isFresh = !isStale && model.isFresh(nowS);
-  const rate = isFresh ? `${packetRate(model.newest.rate_pps)}, planned for ${packetRate(model.livePlan?.rate_pps ?? model.chain.rate_pps)}` : `planned for ${packetRate(model.chain.rate_pps)}`;
-  showVerdict(find("#verdict"), verdictOf(model, nowS, isStale), rate);
+  setText(find("#chain-title"), model.chain.title || model.chain.name);
   for (const part of findAll("[data-when-live]")) part.hidden = part.dataset.whenLive !== String(model.isLive);
-  showDeployment(find("#deployment"), model.deployment);
-  if (model.isLive) {
-    showLiveGraph(find("#live-graph"), model);
-    showMeasured(find("#measured"), model, isStale ? Infinity : nowS);
-    showHops(find("#hops"), model, nowS);
-  }
-  showTrace(find("#trace"), find("#live-graph"), model);
-  showPlanned();
+  showReadOnly();
   showOperations();
-  past?.refresh(JSON.stringify([model.plan?.id, model.proposedId, model.chain.version, model.livePlan?.id]), model.livePlan?.id);
+  queueCharts();
+  ask();
 }
 
 function takeSnapshot(data) {
   const before = model.chain?.version;
   model.load(data);
-  alerts.load();
-  setText(find("#chain-title"), data.chain.title || data.chain.name);
-  if (!editor) readOnlyChain(data.chain, model.plan, types);
-  else if (editor.version === null) editor.takeChain(data.chain);
-  else if (before !== data.chain.version) editor.takeNews(data.chain);
+  if (editor?.version === null) editor.takeChain(data.chain);
+  else if (before !== data.chain.version) editor?.takeNews(data.chain);
   show();
-  queueCharts();
+  fetchNow();
   find("#chain").dataset.loaded = "true";
   if (editor && history.state?.[APPLY_NEXT]) {
     history.replaceState(null, "");
@@ -261,49 +226,36 @@ function takeSnapshot(data) {
   }
 }
 
-function takeEvent(event, data) {
-  if (event === "nf_alert") {
-    alerts.add([data.alert]);
-    return;
-  }
-  model.apply(event, data);
-  if (event === "chain_changed") {
-    setText(find("#chain-title"), data.chain.title || data.chain.name);
-    if (editor) editor.takeNews(data.chain);
-    else readOnlyChain(data.chain, model.plan, types);
-  }
-  if (event === "plan_ready" && !editor) readOnlyChain(model.chain, model.plan, types);
-  if (model.isRemoved) fail("Deleted", new Error("this chain has been deleted"));
-  show();
-  queueCharts();
+/** Hidden parts are no longer fetched. The editor stays, so that nothing typed is lost. */
+function showDeleted() {
+  fail("Deleted", new Error("this chain has been deleted"));
+  for (const part of findAll("[data-source], .operations")) part.hidden = true;
 }
 
-function redraw() {
-  if (model.isLive) drawCharts();
+function takeEvent(event, data) {
+  model.apply(event, data);
+  if (event === "chain_changed") editor?.takeNews(data.chain);
+  if (event === "chain_removed") showDeleted();
+  else if (["telemetry", "hops", "latency"].includes(event)) queueCharts();
+  else show();
 }
 
 function start() {
-  stream = openLive((made) => {
-    stream = made;
-    const refused = (error) => fail("No live data", new Error(error.message));
-    if (name) made.subscribe(`chain:${name}`, takeSnapshot, takeEvent, refused);
-    else made.subscribe("chains", () => {}, () => {}, refused);
-    followBaseline(made);
-  });
-  jobsLine = new JobsLine(find("#job-line"), stream);
   for (const [operation, run] of Object.entries(OPERATIONS)) find(`[data-operation="${operation}"]`)?.addEventListener("click", ({ currentTarget }) => currentTarget.ariaDisabled === "true" || run());
+  onAction("apply", askApply);
   if (editor) addSaveAndApply();
-  if (editor && !name) {
+  if (name) {
+    stream.subscribe(`chain:${name}`, takeSnapshot, takeEvent, (error) => fail("No live data", new Error(error.message)));
+    setInterval(showStaleness, 1000);
+  } else {
     editor.offerKept();
     editor.changed();
     find("#chain").dataset.loaded = "true";
   }
   loadTypes();
-  setInterval(show, 1000);
-  for (const event of ["livechange", "chainbusy", "chaindraft"]) addEventListener(event, () => (event === "livechange" ? show() : showOperations()));
   showOperations();
-  addEventListener("themechange", redraw);
-  addEventListener("tabshown", redraw);
+  for (const event of ["chainbusy", "chaindraft"]) addEventListener(event, showOperations);
+  for (const event of ["themechange", "tabshown"]) addEventListener(event, drawCharts);
 }
 
 start();

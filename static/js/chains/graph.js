@@ -41,12 +41,12 @@ function edgeOf({ id, copy, isWire }, from, to, isDown) {
 }
 
 /** What a node of the picture is, in a sentence. */
-function wordsOf(node, nfWords) {
+function wordsOf(node, notes) {
   const where = node.server ? ` on ${node.server}` : "";
-  if (node.kind === "nf") return nfWords(node.index) || `${node.label}${where}`;
+  if (node.kind === "nf") return notes[node.index] || `${node.label}${where}`;
   if (node.kind === "mirror") return `Mirror${where}: sends the packet to ${node.branches} branches`;
   if (node.kind === "merge") return `Merge${where}: combines ${node.branches} branches into one packet`;
-  return node.kind === "ingress" ? "Ingress at the classifier" : "Egress at the classifier, in the original order";
+  return node.kind === "ingress" ? "Ingress at the attachment point" : "Egress at the attachment point, in the original order";
 }
 
 function legend() {
@@ -56,10 +56,10 @@ function legend() {
     make("li", null, "⋔ mirror"), make("li", null, "⊕ merge"));
 }
 
-/** One picture. Args: holder, an element; nfWords(index) -> what to say of a network function. */
+/** One picture in the element `holder`. Its `notes` describe the network functions, by index. */
 export class ChainGraph {
-  constructor(holder, { nfWords = () => "", label = "Hybrid chain" } = {}) {
-    Object.assign(this, { holder, nfWords, label, root: null, chosen: null, marks: {} });
+  constructor(holder, { label }) {
+    Object.assign(this, { holder, notes: {}, label, root: null, chosen: null, marks: {} });
     this.canvas = makeSvg("svg", { class: "graph-canvas", "aria-hidden": "true" });
     this.scroll = make("div", { class: "graph-scroll", tabindex: 0, role: "group", "aria-roledescription": "graph" }, this.canvas);
     this.formula = make("p", { class: "formula" });
@@ -141,7 +141,7 @@ export class ChainGraph {
     if (node && document.activeElement === this.scroll) {
       this.scroll.scrollTo({ left: centred(node).x * this.zoom - this.scroll.clientWidth / 2 });
     }
-    setText(this.told, node ? wordsOf(node, this.nfWords) : "");
+    setText(this.told, node ? wordsOf(node, this.notes) : "");
   }
 
   /** Give a class to the parts with these ids, and take it from all others. */
@@ -172,8 +172,3 @@ export function graphIn(holder, options) {
   holder.chainGraph ??= new ChainGraph(holder, options);
   return holder.chainGraph;
 }
-
-export const forgetGraph = (holder, words) => {
-  holder.chainGraph = null;
-  holder.replaceChildren(make("p", { class: "empty" }, words));
-};

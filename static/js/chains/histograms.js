@@ -1,6 +1,5 @@
 // How long packets of the last second took in each network function, and waited at each merge: one histogram per branch.
 
-import { make } from "../dom.js";
 import { baseLayout, draw, token } from "../plotting.js";
 import { count, nfNameOf } from "./words.js";
 
@@ -39,7 +38,7 @@ export function binRange(rows) {
 }
 
 /** Draw a strip per row over one axis of time; false when there is nothing to draw. */
-export function showHistograms(holder, table, hops) {
+export function showHistograms(holder, hops) {
   const rows = histogramRows(hops);
   if (!rows.length) return false;
   const key = JSON.stringify(rows);
@@ -47,8 +46,9 @@ export function showHistograms(holder, table, hops) {
   holder.histogramKey = key;
   const [first, last] = binRange(rows);
   const bins = Array.from({ length: last - first + 1 }, (_, offset) => first + offset);
-  draw(holder, rows.map((row, place) => trace(row, place, bins)), layoutOf(rows, bins));
-  showTable(table, rows, bins);
+  const layout = layoutOf(rows, bins);
+  holder.style.minHeight = `${layout.height}px`;
+  draw(holder, rows.map((row, place) => trace(row, place, bins)), layout);
   return true;
 }
 
@@ -75,11 +75,4 @@ function layoutOf(rows, bins) {
     layout.annotations.push({ xref: "paper", yref: "paper", x: 0, y: top, xanchor: "left", yanchor: "top", showarrow: false, text: row.name, font: { size: 12, color: token("--ink") } });
   });
   return layout;
-}
-
-/** The same figures for who reads rather than looks. */
-function showTable(table, rows, bins) {
-  table.replaceChildren(
-    make("thead", null, make("tr", null, make("th", { scope: "col" }, "Packets with latency from"), ...bins.map((bin) => make("th", { scope: "col", class: "figure" }, edgeWords(bin))), make("th", { scope: "col", class: "figure" }, "Total"))),
-    make("tbody", null, ...rows.map((row) => make("tr", { "data-operator": row.operator }, make("th", { scope: "row" }, row.name), ...bins.map((bin) => make("td", { class: "figure" }, count(row.bins[bin]))), make("td", { class: "figure" }, count(row.packets))))));
 }

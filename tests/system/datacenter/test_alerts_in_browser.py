@@ -50,7 +50,7 @@ def test_alerts_of_both_directions_appear_live(
 
     watched.open("/chains/alerting/")
     admin_page.get_by_role("tab", name="Alerts").click()
-    expect(admin_page.locator("#alerts-empty")).to_contain_text("No alerts")
+    expect(admin_page.locator("#alert-rows-box")).to_contain_text("No alerts")
     rows = admin_page.locator("#alert-rows tr")
     # The sink's ICMP errors quote the payload, and so raise alerts too: look at the oldest of each signature.
     watch, guard = (

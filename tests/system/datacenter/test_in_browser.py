@@ -1,6 +1,6 @@
 """A chain on real servers, by the browser alone: drawn, planned, applied, watched, traced, re-planned, rolled back.
 
-What is done to the live chain is done with the keyboard; ``tests/system/pages/test_chains.py`` draws with it.
+What is done to the live chain is done with the keyboard; ``tests/system/pages/test_chain_editor.py`` draws with it.
 """
 
 import re
@@ -13,7 +13,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 from nfvportal.lab.client import LabClient
 from tests.bed.pages import USER_PASSWORD, WatchedPage, press_until_focused, watched_page
 from tests.bed.portal import WholePortal
-from tests.system.pages.chain_editor import DRAWN, call, drawn
+from tests.system.pages.chain_editor import DRAWN, chain_delete, drawn
 from tests.system.pages.looks import assert_fits_and_reads
 
 SETTINGS = {
@@ -53,7 +53,7 @@ def live_chain(admin_page: Page, watched: WatchedPage) -> Iterator[str]:
         admin_page.get_by_role("dialog").get_by_role("button", name="Undeploy").click()
         job_ends(admin_page, "Undeploy")
         expect(admin_page.locator("#live")).to_be_hidden()
-    call(admin_page, "DELETE", f"chains/{name}/", headers={"If-Match": "*"})
+    chain_delete(admin_page, name)
 
 
 def operation(page: Page, name: str) -> Locator:
@@ -68,7 +68,7 @@ def job_ends(page: Page, words: str) -> None:
 
 
 def draw(page: Page, name: str, rate: str) -> None:
-    """Draw VPN, monitor, firewall, load balancer with their settings and save."""
+    """Draw VPN, monitor, firewall, load balancer with their settings."""
     page.get_by_label("Show models and test types").check()
     for type_ in ("vpn", "monitor", "firewall", "load_balancer"):
         page.locator(f'.palette-item[data-type="{type_}"]').get_by_role("button").click()
@@ -79,9 +79,6 @@ def draw(page: Page, name: str, rate: str) -> None:
     page.get_by_role("textbox", name="Name", exact=True).fill(name)
     page.get_by_label("Rate, packets/s").fill(rate)
     page.get_by_label("p99 latency target, ms").fill("500")
-    page.locator("#save").click()
-    page.wait_for_url(f"**/chains/{name}/")
-    drawn(page, "vpn", "monitor", "firewall", "load-balancer")
 
 
 def press(page: Page, button: Locator) -> None:
@@ -91,12 +88,15 @@ def press(page: Page, button: Locator) -> None:
     page.keyboard.press("Enter")
 
 
-def plan_and_apply(page: Page) -> None:
-    press(page, operation(page, "plan"))
-    job_ends(page, "Plan")
-    expect(page.locator('[data-planned="plan"]')).to_be_visible()
-    press(page, operation(page, "apply"))
-    press(page, page.get_by_role("dialog", name="Apply these changes?").get_by_role("button", name="Apply"))
+def save_and_apply(page: Page, *changes: str) -> None:
+    """Confirm the one preview, which must list these changes."""
+    press(page, page.get_by_role("button", name="Save and apply"))
+    preview = page.get_by_role("dialog", name="Apply these changes?")
+    expect(preview.locator("ins")).to_contain_text(list(changes))
+    expect(preview).to_contain_text("unfit for protecting real traffic")
+    expect(preview.get_by_role("status")).to_contain_text("would end: ")
+    assert_fits_and_reads(page, "the preview")
+    press(page, preview.get_by_role("button", name="Apply"))
     job_ends(page, "Apply plan")
 
 
@@ -107,10 +107,11 @@ def newest_plans(page: Page) -> tuple[Locator, Locator]:
         .filter(has=page.locator('.state[data-state="up"]'))
         .locator("[data-compare]")
     )
-    live = int(box.get_attribute("data-compare") or 0)
-    ids = [int(each.get_attribute("data-compare") or 0) for each in page.locator("[data-compare]").all()]
+    live = int(box.get_attribute("value") or 0)
+    ids = [int(each.get_attribute("value") or 0) for each in page.locator("[data-compare]").all()]
     one, other = (
-        page.locator(f'[data-compare="{id_}"]') for id_ in (live, max(id_ for id_ in ids if id_ < live))
+        page.locator(f'[data-compare][value="{id_}"]')
+        for id_ in (live, max(id_ for id_ in ids if id_ < live))
     )
     return one, other
 
@@ -150,32 +151,38 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
     page = admin_page
     watched.open("/chains/new/")
     draw(page, live_chain, "100")
-    plan_and_apply(page)
+    save_and_apply(page, "key: secret", "default: allow")
+    drawn(page, "vpn", "monitor", "firewall", "load-balancer")
     verdict = page.locator("#verdict")
     expect(verdict).to_have_attribute("data-state", "up")
     first = epoch(page)
-    expect(page.locator("#live-graph")).to_be_visible()
+    expect(page.locator("#live-graph svg")).to_be_visible()
+    expect(page.locator('#measured [data-label="Measured"]').nth(1)).to_contain_text(re.compile("µs|ms"))
     page.get_by_role("tab", name="Counters").click()
-    hops = page.locator("#hops tr:not([data-return])")
+    hops = page.locator("#hops tr").filter(has_not_text="return")
     for name in ("vpn", "monitor", "firewall", "load-balancer"):
-        expect(hops.filter(has_text=name).locator('[data-counter="out"]')).to_have_text(re.compile("[1-9]"))
-    back = page.locator("#hops tr[data-return]")
+        expect(hops.filter(has_text=name).locator('[data-label="Out"]')).to_have_text(re.compile("[1-9]"))
+    back = page.locator("#hops tr").filter(has_text="return")
     expect(back.first).to_contain_text("return path")
     expect(back.filter(has_text="firewall")).to_contain_text("return: 2 firewall")
-    expect(page.locator('[data-measured="p99"]')).to_contain_text(re.compile("µs|ms"))
     expect(page.locator("#spread svg.main-svg").first).to_be_visible()
     expect(page.locator("#branches svg.main-svg").first).to_be_visible()
     expect(page.locator("#histograms svg.main-svg").first).to_be_visible()
     histograms = page.locator("#histograms-table tbody tr")
     expect(histograms.filter(has_text="firewall")).to_contain_text(re.compile("[1-9]"))
-    expect(page.locator('[data-device="dc-classifier"]')).to_contain_text("applied")
+    for chart in page.locator("#counters .chart").all():
+        assert chart.evaluate("chart => chart.scrollHeight <= chart.clientHeight + 1"), "a chart is cut off"
+    page.get_by_role("tab", name="Deployment").click()
+    expect(page.locator("#deployed-devices tr").filter(has_text="dc-classifier")).to_contain_text("applied")
 
     press(page, operation(page, "trace"))
     job_ends(page, "Trace a packet")
     rows = page.locator("#trace tbody tr")
     for name in ("vpn", "monitor", "firewall", "load-balancer"):
         expect(rows.filter(has_text=name)).to_have_count(1)
-    expect(page.locator("#live-graph")).to_have_attribute("data-path", re.compile("ingress.*nf-0.*egress"))
+    expect(page.locator("#live-graph .graph")).to_have_attribute(
+        "data-path", re.compile("ingress.*nf-0.*egress")
+    )
 
     press(page, operation(page, "verify"))
     job_ends(page, "Verify plan")
@@ -188,29 +195,32 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
     page.get_by_role("tab", name="Editor").click()
     page.get_by_label("Rate, packets/s").fill("150")
     expect(operation(page, "plan")).to_have_text("Save and plan")
-    plan_and_apply(page)
+    save_and_apply(page, "150")
     expect(verdict).to_contain_text(f"deployment {first + 1}")
     expect(verdict).to_have_attribute("data-state", "up")
-    expect(page.locator("#measured")).to_contain_text("150 packets/s")
+    expect(page.locator('#measured [data-label="Predicted"]').last).to_have_text("150")
     page.get_by_role("tab", name="History").click()
     live, older = newest_plans(page)
     older.check()
     live.check()
     page.locator("#compare").click()
-    expect(page.locator(".plan-diff")).to_contain_text("predicted p99")
+    expect(page.locator("#plan-diff")).to_contain_text("predicted p99")
 
     press(page, operation(page, "rollback"))
     job_ends(page, "Roll back")
     expect(verdict).to_contain_text(f"deployment {first + 2}")
-    expect(page.locator("#measured")).to_contain_text("100 packets/s")
+    page.get_by_role("tab", name="Status").click()
+    expect(page.locator('#measured [data-label="Predicted"]').last).to_have_text("100")
 
     with watched_page(browser, portal.url, viewport={"width": 390, "height": 844}) as viewer:
         viewer.log_in("vera", USER_PASSWORD, then=f"/chains/{live_chain}/")
         expect(viewer.page.locator("#verdict")).to_have_attribute("data-state", "up")
         expect(viewer.page.locator("[data-operation]")).to_have_count(0)
         assert_fits_and_reads(viewer.page, "live, narrow")
+        viewer.page.get_by_role("tab", name="Definition").click()
+        expect(viewer.page.locator("#proposal svg")).to_be_visible()
         viewer.open("/chains/")
-        row = viewer.page.locator(f'[data-chain="{live_chain}"]')
+        row = viewer.page.locator(f'[data-key="{live_chain}"]')
         expect(row).to_contain_text("within 500 ms")
         expect(row).to_contain_text("packets/s")
 
@@ -224,6 +234,6 @@ def test_a_lost_connection_makes_the_list_stale(
     expect(admin_page.locator("#live-status .state")).to_have_text("live")
     admin_page.context.set_offline(True)
     expect(admin_page.locator("#live-status .state")).to_contain_text("stale since")
-    expect(admin_page.locator("#verdict .state")).to_have_text("stale")
+    expect(admin_page.locator("#verdict .stale-note")).to_be_visible()
     admin_page.context.set_offline(False)
     expect(admin_page.locator("#live-status .state")).to_have_text("live")

@@ -1,280 +1,39 @@
-"""The drawing board of chains: drawn by drag and by keyboard, undone, saved, merged; catalogue, import, roles."""
+"""The pages of chains around the editor: operations, history, list, import, catalogue and roles."""
 
 from collections.abc import Callable
 
-import pytest
-from playwright.sync_api import Browser, Dialog, Locator, Page, expect
+from playwright.sync_api import Browser, Page, expect
 
-from tests.bed.pages import USER_PASSWORD, WatchedPage, press_until_focused, watched_page
+from tests.bed.pages import USER_PASSWORD, WatchedPage, watched_page
 from tests.bed.portal import WholePortal
-from tests.system.pages.chain_editor import DRAWN, call, cards, chain_body, chain_delete, drawn
+from tests.system.pages.chain_editor import call, chain_body, chain_delete, drawn
 from tests.system.pages.chain_editor import chain as chain
 from tests.system.pages.looks import assert_all_looks
 
 
-@pytest.fixture
-def board(admin_page: Page, watched: WatchedPage) -> Page:
-    """An empty drawing board with its palette."""
-    watched.open("/chains/new/")
-    admin_page.get_by_label("Show models and test types").check()
-    expect(admin_page.locator('.palette-item[data-type="vpn"]')).to_be_visible()
-    return admin_page
-
-
-def test_models_and_test_types_are_behind_a_switch(board: Page) -> None:
-    board.get_by_label("Show models and test types").uncheck()
-    expect(board.locator('.palette-item[data-type="firewall"]')).to_be_visible()
-    for type_ in ("vpn", "waiter", "cache"):
-        expect(board.locator(f'.palette-item[data-type="{type_}"]')).to_be_hidden()
-    board.get_by_role("searchbox", name="Network functions").fill("compression")
-    board.keyboard.press("Enter")
-    expect(board.get_by_text("Only a model or test type matches.")).to_be_visible()
-    expect(cards(board)).to_have_count(0)
-
-
-def drag(page: Page, source: Locator, target: Locator, *, x_ratio: float = 0.5) -> None:
-    """Drag with the mouse, as a hand does: in steps."""
-    source.scroll_into_view_if_needed()
-    start, end = source.bounding_box(), target.bounding_box()
-    assert start is not None
-    assert end is not None
-    page.mouse.move(start["x"] + 30, start["y"] + start["height"] / 2)
-    page.mouse.down()
-    page.mouse.move(start["x"] + 45, start["y"] + start["height"] / 2 + 5)
-    page.mouse.move(end["x"] + end["width"] * x_ratio, end["y"] + end["height"] / 2, steps=8)
-    page.mouse.up()
-
-
-def pair(page: Page, first: int, second: int) -> Locator:
-    return page.locator(f'.pair-cell[data-pair="{first}-{second}"]')
-
-
-def test_server_failover_is_preselected_for_new_chains_only(board, watched, chain) -> None:
-    expect(board.get_by_label("Server failover")).to_be_checked()
-    watched.open(f"/chains/{chain('stored', 'monitor')}/")
-    drawn(board, "monitor")
-    expect(board.get_by_label("Server failover")).not_to_be_checked()
-
-
-def test_a_chain_is_drawn_by_drag(board: Page) -> None:
-    for number, type_ in enumerate(["vpn", "firewall", "load_balancer"]):
-        drag(
-            board, board.locator(f'.palette-item[data-type="{type_}"]'), board.locator("#strip"), x_ratio=0.97
-        )
-        expect(cards(board)).to_have_count(number + 1)
-    drawn(board, "vpn", "firewall", "load-balancer")
-    drag(board, board.locator('.palette-item[data-type="monitor"]'), cards(board).nth(1), x_ratio=0.1)
-    drawn(board, "vpn", "monitor", "firewall", "load-balancer")
-    drag(board, cards(board).nth(3).locator(".nf-main"), cards(board).nth(0), x_ratio=0.1)
-    drawn(board, "load-balancer", "vpn", "monitor", "firewall")
-    expect(board.locator("#nf-settings")).to_be_hidden()
-
-
-def test_a_drag_beside_the_board_changes_nothing(board: Page) -> None:
-    drag(board, board.locator('.palette-item[data-type="vpn"]'), board.locator("#pairs-title"))
-    expect(cards(board)).to_have_count(0)
-    expect(board.locator("#undo")).to_be_disabled()
-
-
-def test_keyboard_only_draw_move_remove_undo_and_save(
-    board: Page, chain: Callable[..., str], watched: WatchedPage
-) -> None:
-    search = board.get_by_role("searchbox", name="Network functions")
-    press_until_focused(board, search)
-    for words in ("vpn", "load", "flow mon"):
-        board.keyboard.press("Control+A")
-        board.keyboard.type(words)
-        board.keyboard.press("Enter")
-    board.keyboard.press("Control+A")
-    board.keyboard.press("Delete")
-    press_until_focused(board, board.get_by_role("button", name="Add Firewall", exact=True))
-    board.keyboard.press("Enter")
-    drawn(board, "vpn", "load-balancer", "monitor", "firewall")
-    press_until_focused(board, cards(board).nth(1).locator(".nf-main"))
-    board.keyboard.press("Alt+ArrowRight")
-    board.keyboard.press("Alt+ArrowRight")
-    drawn(board, "vpn", "monitor", "firewall", "load-balancer")
-    expect(cards(board).nth(3).locator(".nf-main")).to_be_focused()
-    board.keyboard.press("ArrowLeft")
-    board.keyboard.press("Delete")
-    drawn(board, "vpn", "monitor", "load-balancer")
-    board.keyboard.press("Control+z")
-    drawn(board, "vpn", "monitor", "firewall", "load-balancer")
-    board.keyboard.press("Control+Shift+Z")
-    drawn(board, "vpn", "monitor", "load-balancer")
-    board.keyboard.press("Control+z")
-    press_until_focused(board, board.get_by_role("textbox", name="Name", exact=True))
-    board.keyboard.type("by-keyboard")
-    press_until_focused(board, board.get_by_label("Rate, packets/s"))
-    board.keyboard.press("Control+A")
-    board.keyboard.type("300")
-    board.keyboard.press("Control+s")
-    board.wait_for_url("**/chains/by-keyboard/")
-    drawn(board, "vpn", "monitor", "firewall", "load-balancer")
-    expect(board.get_by_label("Rate, packets/s")).to_have_value("300")
-    chain_delete(board, "by-keyboard")
-
-
-def test_pairs_say_why_at_once(board: Page) -> None:
-    for type_ in DRAWN:
-        board.locator(f'.palette-item[data-type="{type_}"]').get_by_role("button").click()
-    expect(board.locator(".pair-cell")).to_have_count(6)
-    expect(pair(board, 1, 2)).to_have_attribute("data-kind", "ok")
-    expect(pair(board, 0, 1)).to_have_attribute("data-kind", "no")
-    expect(pair(board, 0, 1)).to_contain_text("sequential")
-    pair(board, 0, 1).focus()
-    expect(board.locator(".pair-told")).to_contain_text("vpn then monitor: sequential. vpn adds or removes")
-    rows = board.get_by_role("region", name="Reasons as a table").locator("tbody tr")
-    expect(rows).to_have_count(6)
-    expect(rows.nth(3)).to_contain_text("monitor → firewall")
-
-
-def test_no_server_at_hand_is_said_plainly(board: Page) -> None:
-    """This portal knows no server; the pairs are decided all the same."""
-    for type_ in DRAWN[:2]:
-        board.locator(f'.palette-item[data-type="{type_}"]').get_by_role("button").click()
-    panel = board.locator("#proposal")
-    expect(panel).to_have_attribute("data-answer", "infeasible")
-    expect(panel.locator('[data-infeasible="capacity"]')).to_contain_text("No chain server is available")
-    expect(board.locator(".pair-cell")).to_have_count(1)
-
-
-def test_settings_are_checked_where_they_are_typed(board: Page, watched: WatchedPage) -> None:
-    watched.expected.append("status of 400")
-    board.locator('.palette-item[data-type="firewall"]').get_by_role("button").click()
-    cards(board).first.locator(".nf-main").click()
-    params = board.get_by_label("Parameters (JSON)")
-    params.fill('{"rules": [')
-    expect(board.locator('[data-field="nfs[0].params"] .field-error')).to_contain_text("invalid JSON")
-    expect(board.locator("#save")).to_be_disabled()
-    params.fill('{"no_such_setting": 1}')
-    board.get_by_role("textbox", name="Name", exact=True).fill("never-saved")
-    board.locator("#save").click()
-    expect(board.locator('[data-problem="nfs[0].params.no_such_setting"]')).to_contain_text("known: default")
-    expect(board.locator("#editor-notice")).to_contain_text("Your changes are kept")
-    params.fill("{}")
-    expect(board.locator('[data-problem^="nfs[0]"]')).to_have_count(0)
-    board.get_by_label("Override service time").check()
-    mean = board.get_by_label("Service time, mean, µs")
-    mean.fill("55")
-    expect(cards(board).first).to_contain_text("55.0 µs (override)")
-    board.locator("#undo").click()
-    expect(mean).to_have_value("20")
-    board.locator("#redo").click()
-    expect(mean).to_have_value("55")
-
-
-def test_two_operators_get_the_merge_view(
-    browser: Browser, portal: WholePortal, watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
-) -> None:
-    name = chain("both-draw", "vpn", "monitor", slo_p99_ms=20)
-    watched.expected.append("status of 412")
-    watched.open(f"/chains/{name}/")
-    drawn(admin_page, "vpn", "monitor")
-    admin_page.get_by_label("Rate, packets/s").fill("333")
-    admin_page.get_by_label("p99 latency target, ms").fill("5")
-    with watched_page(browser, portal.url) as other:
-        other.log_in("otto", USER_PASSWORD, then=f"/chains/{name}/")
-        drawn(other.page, "vpn", "monitor")
-        other.page.get_by_label("p99 latency target, ms").fill("7")
-        other.page.locator('.palette-item[data-type="firewall"]').get_by_role("button").click()
-        other.page.locator("#save").click()
-        expect(other.page.locator("#save-state")).to_have_text("saved, version 2")
-        expect(admin_page.locator("#editor-notice")).to_contain_text("otto saved version 2")
-        admin_page.locator("#save").click()
-        dialog = admin_page.get_by_role("dialog", name="Resolve edit conflict")
-        expect(dialog).to_contain_text("otto saved version 2 while you were editing")
-        row = dialog.locator('[data-field="slo_p99_ms"]')
-        expect(row).to_have_attribute("data-conflict", "true")
-        expect(row.locator("td")).to_have_text(["20", "p99 target, ms: mine: 5", "p99 target, ms: theirs: 7"])
-        expect(dialog.locator('[data-field="rate_pps"] input[value="mine"]')).to_be_checked()
-        expect(dialog.locator('[data-field="nf:firewall"] input[value="theirs"]')).to_be_checked()
-        save = dialog.get_by_role("button", name="Save the merged chain")
-        expect(save).to_be_disabled()
-        row.get_by_role("radio").first.check()
-        save.click()
-        expect(admin_page.locator("#save-state")).to_have_text("saved, version 3")
-        drawn(admin_page, "vpn", "monitor", "firewall")
-        expect(other.page.get_by_label("Rate, packets/s")).to_have_value("333")
-        expect(other.page.get_by_label("p99 latency target, ms")).to_have_value("5")
-    admin_page.keyboard.press("Control+z")
-    drawn(admin_page, "vpn", "monitor")
-
-
-def test_a_refused_merge_loses_nothing(
-    watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
-) -> None:
-    name = chain("keeps-mine", "vpn", "monitor")
-    watched.expected.append("status of 412")
-    watched.open(f"/chains/{name}/")
-    drawn(admin_page, "vpn", "monitor")
-    admin_page.get_by_role("textbox", name="Display name").fill("Mine")
-    call(admin_page, "PUT", f"chains/{name}/", chain_body(name, ["vpn"], title="Theirs"), {"If-Match": '"1"'})
-    admin_page.locator("#save").click()
-    admin_page.get_by_role("dialog").get_by_role("button", name="Continue editing").click()
-    expect(admin_page.get_by_role("textbox", name="Display name")).to_have_value("Mine")
-    expect(admin_page.locator("#editor-notice")).to_contain_text("Your changes are kept")
-    expect(admin_page.locator("#editor")).to_have_attribute("data-dirty", "true")
-
-
-def test_a_failed_save_and_a_reload_lose_nothing(
-    watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
-) -> None:
-    name = chain("keeps-all", "vpn")
-    watched.expected += ["ERR_", "Failed to load resource"]
-    watched.open(f"/chains/{name}/")
-    drawn(admin_page, "vpn")
-    admin_page.locator('.palette-item[data-type="monitor"]').get_by_role("button").click()
-    admin_page.route(
-        f"**/chains/{name}/",
-        lambda route: route.abort() if route.request.method == "PUT" else route.continue_(),
-    )
-    admin_page.locator("#save").click()
-    expect(admin_page.locator("#editor-notice")).to_contain_text("the portal is unreachable")
-    drawn(admin_page, "vpn", "monitor")
-    asked: list[str] = []
-
-    def leave(dialog: Dialog) -> None:
-        asked.append(dialog.type)
-        dialog.accept()
-
-    admin_page.on("dialog", leave)
-    admin_page.reload()
-    assert asked == ["beforeunload"]
-    admin_page.get_by_role("button", name="Restore changes").click()
-    drawn(admin_page, "vpn", "monitor")
-    admin_page.unroute(f"**/chains/{name}/")
-    admin_page.locator("#save").click()
-    expect(admin_page.locator("#save-state")).to_have_text("saved, version 2")
-
-
-def test_what_somebody_else_saves_shows_at_once(
-    watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
-) -> None:
-    name = chain("shown-at-once", "vpn")
-    watched.open(f"/chains/{name}/")
-    drawn(admin_page, "vpn")
-    call(admin_page, "PUT", f"chains/{name}/", chain_body(name, ["vpn", "ids"]), {"If-Match": '"1"'})
-    drawn(admin_page, "vpn", "ids")
-    expect(admin_page.locator("#save-state")).to_have_text("saved, version 2")
-
-
-def test_the_page_keeps_the_focus_refuses_odd_numbers_and_says_what_happened(
+def test_plans_are_made_sorted_and_filtered_without_losing_focus(
     watched: WatchedPage, admin_page: Page
 ) -> None:
+    watched.expected.append("status of 404")
     call(admin_page, "POST", "chains/", chain_body("soon-gone", ["vpn"]))
     watched.open("/chains/soon-gone/")
-    rate = admin_page.get_by_label("Rate, packets/s")
-    rate.fill("1,000")
-    expect(admin_page.locator('[data-field="rate_pps"] .field-error')).to_contain_text("is ambiguous")
-    rate.fill("1 000")
-    admin_page.locator("#save").click()
-    expect(admin_page.locator("#save-state")).to_have_text("saved, version 2")
-    plan = admin_page.locator('[data-operation="plan"]')
-    plan.focus()
-    admin_page.keyboard.press("Enter")
-    expect(admin_page.locator("#job-line .job-line")).to_have_attribute("data-job-state", "succeeded")
+    # A part without a source would make the whole page load again while the user edits.
+    expect(admin_page.locator("[data-fetched]:not([data-source] *, #proposal *, #pairs *)")).to_have_count(0)
+    admin_page.get_by_role("tab", name="History").click()
+    plan, rows = admin_page.locator('[data-operation="plan"]'), admin_page.locator("#plans th")
+    for count in (1, 2):
+        expect(plan).to_be_enabled()
+        plan.press("Enter")
+        expect(rows).to_have_count(count)
+        expect(admin_page.locator("#job-line .job-line")).to_have_attribute("data-job-state", "succeeded")
     expect(plan).to_be_focused()
+    expect(admin_page.locator("#planned")).to_contain_text("No chain server is available")
+    newer, older = rows.all_inner_texts()
+    admin_page.get_by_role("columnheader").get_by_role("link", name="Plan").click()
+    expect(rows).to_have_text([older, newer])
+    expect(admin_page.locator("#job-line")).not_to_be_empty()  # the page was not loaded again
+    admin_page.get_by_label("Filter").fill("nobody")
+    expect(rows).to_have_count(0)
     call(admin_page, "DELETE", "chains/soon-gone/", headers={"If-Match": "*"})
     expect(admin_page.locator("#failure")).to_contain_text("this chain has been deleted")
 
@@ -315,9 +74,9 @@ def test_list_shows_new_chains_at_once(
     watched.open("/chains/")
     expect(admin_page.locator("#live-status .state")).to_have_text("live")
     name = chain("appears", "vpn", "monitor")
-    row = admin_page.locator(f'[data-chain="{name}"]')
+    row = admin_page.locator(f'[data-key="{name}"]')
     expect(row).to_contain_text("draft")
-    expect(row).to_contain_text("planned 200 packets/s")
+    expect(row).to_contain_text("200 packets/s")
     admin_page.get_by_label("Filter").fill("no-such-chain")
     expect(row).to_have_count(0)
     admin_page.get_by_label("Filter").fill("draft appears")
@@ -349,7 +108,7 @@ def test_import_names_line_and_field(watched: WatchedPage, admin_page: Page) -> 
 def test_operators_add_types_of_their_own(watched: WatchedPage, admin_page: Page) -> None:
     watched.expected.append("status of 400")
     watched.open("/chains/catalogue/")
-    expect(admin_page.locator('[data-type="firewall"]')).to_contain_text("source IP")
+    expect(admin_page.locator('[data-key="firewall"]')).to_contain_text("source IP")
     admin_page.get_by_role("button", name="New type").click()
     dialog = admin_page.get_by_role("dialog", name="New type")
     dialog.get_by_label("Slug").fill("Not a slug")
@@ -359,7 +118,7 @@ def test_operators_add_types_of_their_own(watched: WatchedPage, admin_page: Page
     dialog.get_by_label("Slug").fill("tagger")
     dialog.get_by_label("DSCP/ECN: writes").check()
     dialog.get_by_role("button", name="Save type").click()
-    row = admin_page.locator('[data-type="tagger"]')
+    row = admin_page.locator('[data-key="tagger"]')
     expect(row).to_contain_text("DSCP/ECN")
     expect(row).to_contain_text("custom")
     admin_page.get_by_role("button", name="Edit Tagger").click()
@@ -370,24 +129,29 @@ def test_operators_add_types_of_their_own(watched: WatchedPage, admin_page: Page
     expect(row).to_have_count(0)
 
 
-def test_models_are_listed_apart_and_vpn_is_labelled(board: Page, watched: WatchedPage) -> None:
-    label = "unfit for protecting real traffic"
-    running = board.get_by_role("list", name="Types that run")
-    models = board.get_by_role("list", name="Models for planning only")
-    expect(models.locator('[data-type="cache"]')).to_have_count(1)
-    expect(running).not_to_contain_text("model only")
-    board.get_by_role("searchbox", name="Network functions").fill("vpn")
-    expect(board.get_by_text("Models for planning only")).to_be_hidden()
-    expect(board.get_by_role("list", name="Types for tests")).to_contain_text(label)
-    board.keyboard.press("Enter")
-    expect(cards(board).first).to_contain_text(label)
-    board.get_by_role("button", name="Undo").click()
-    watched.open("/chains/catalogue/?sort=-service")
-    expect(board.locator('#types [data-type="vpn"]')).to_contain_text(label)
-    expect(board.locator("#types")).not_to_contain_text("model only")
-    expect(board.locator('#model-types [data-type="cache"]')).to_be_visible()
-    board.get_by_label("Filter").fill("compression")
-    expect(board.locator("#types tr")).to_have_count(0)
+def test_an_edit_conflict_of_a_type_is_resolved(watched: WatchedPage, admin_page: Page) -> None:
+    watched.expected.append("status of 412")
+    call(
+        admin_page,
+        "POST",
+        "nf-types/",
+        {"slug": "shared", "title": "Shared", "profile": {"reads": ["ip_src"]}},
+    )
+    watched.open("/chains/catalogue/?find=shared")
+    admin_page.get_by_role("button", name="Edit Shared").click()
+    admin_page.get_by_label("Display name").fill("Mine")
+    call(admin_page, "PATCH", "nf-types/shared/", {"title": "Theirs"}, {"If-Match": "*"})
+    admin_page.get_by_role("button", name="Save type").click()
+    admin_page.get_by_role("button", name="Load their version").click()
+    expect(admin_page.get_by_label("Display name")).to_have_value("Theirs")
+    admin_page.get_by_label("Display name").fill("Mine")
+    before = call(admin_page, "PATCH", "nf-types/shared/", {"title": "Again"}, {"If-Match": "*"})
+    admin_page.get_by_role("button", name="Save type").click()
+    admin_page.get_by_role("button", name="Overwrite").click()
+    expect(admin_page.locator('[data-key="shared"]')).to_contain_text("Mine")
+    after = call(admin_page, "GET", "nf-types/shared/")
+    assert (after["profile"], after["service"]) == (before["profile"], before["service"])
+    call(admin_page, "DELETE", "nf-types/shared/", headers={"If-Match": "*"})
 
 
 def test_viewers_see_everything_and_no_control(
@@ -400,11 +164,11 @@ def test_viewers_see_everything_and_no_control(
         expect(viewer.page.locator("#chain-facts")).to_contain_text("200 packets/s")
         expect(viewer.page.locator("#main").get_by_role("button", disabled=False)).to_have_count(0)
         viewer.open("/chains/")
-        expect(viewer.page.locator(f'[data-chain="{name}"]')).to_be_visible()
-        expect(viewer.page.locator("#main button:not(.sort):visible")).to_have_count(0)
+        expect(viewer.page.locator(f'[data-key="{name}"]')).to_be_visible()
+        expect(viewer.page.locator("#main button:visible")).to_have_count(0)
         viewer.open("/chains/catalogue/")
-        expect(viewer.page.locator('[data-type="vpn"]')).to_be_visible()
-        expect(viewer.page.locator("#main button:not(.sort):visible")).to_have_count(0)
+        expect(viewer.page.locator('[data-key="vpn"]')).to_be_visible()
+        expect(viewer.page.locator("#main button:visible")).to_have_count(0)
         viewer.expected.append("status of 403")
         viewer.open("/chains/new/")
         expect(viewer.page.get_by_role("heading", level=1)).to_have_text("Permission denied")
@@ -421,9 +185,6 @@ def test_pages_fit_and_read(admin_page: Page, watched: WatchedPage) -> None:
     watched.open("/chains/catalogue/")
     expect(admin_page.locator("#types tr").first).to_be_visible()
     assert_all_looks(admin_page, "/chains/catalogue/")
-    drawing = f"/chains/new/?draw={','.join(DRAWN)}"
-    watched.open(drawing)
-    expect(admin_page.locator(".pair-cell")).to_have_count(6)
-    cards(admin_page).first.locator(".nf-main").click()
-    expect(admin_page.locator("#proposal")).to_have_attribute("data-advice", "fresh")
-    assert_all_looks(admin_page, drawing)
+    admin_page.get_by_role("button", name="New type").click()
+    expect(admin_page.get_by_role("dialog")).to_be_visible()
+    assert_all_looks(admin_page, "the form of a type")

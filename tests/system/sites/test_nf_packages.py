@@ -72,7 +72,7 @@ def create_in_editor(page, url):
 
 
 def test_the_example_follows_a_wan_link(bed, operator, page):
-    expect(page.locator('tr[data-type="link_guard"]')).to_contain_text("nfvportal-link-guard 1.0.0")
+    expect(page.locator('tr[data-key="link_guard"]')).to_contain_text("nfvportal-link-guard 1.0.0")
     expect(page.locator("#load-errors")).to_contain_text("No module named 'a_missing_library'")
     create_in_editor(page, bed.portal.url)
     operator.apply("guarded")
@@ -148,7 +148,7 @@ def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
         os.utime(edge.packages)  # as pip's new folder does
         operator.wait_rows("alarms/", "keeps running faulty 1.0")
         page.reload()
-        expect(page.locator('tr[data-type="passive"]')).to_contain_text(
+        expect(page.locator('tr[data-key="passive"]')).to_contain_text(
             "runs faulty 1.0; faulty 1.1 is installed"
         )
     finally:

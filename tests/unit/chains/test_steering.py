@@ -38,7 +38,7 @@ def test_the_newest_word_of_each_device_counts(fabric: object) -> None:
 @pytest.mark.django_db
 def test_the_page_says_what_is_used_and_why_not_another(fabric: object) -> None:
     chain, client = runnable(), session_client("viewer")
-    page = f"/chains/{chain.name}/"
+    page = f"/chains/{chain.name}/?part=deployment"
     assert "Packet replication" not in client.get(page).content.decode()
     tell("dc-switch", "chains.switch.state", TOLD)
     shown = client.get(page).content.decode()

@@ -1,0 +1,122 @@
+"""The status line of a chain's page, and its notices about plans."""
+
+from dataclasses import replace
+from typing import Any, Final
+
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import render
+from django.template.defaultfilters import pluralize
+from django.utils.html import format_html
+
+from apps.chains.models import DRIFT, Chain, Deployment, LatencySample, Plan
+from apps.chains.selectors import plan_list
+from apps.chains.selectors.live import ChainNow, chain_now
+from apps.chains.views.parts import Verdict
+from apps.chains.views.words import STATUS_BADGES, latency_text, packet_rate_text, target_text
+from nfvportal.portal.alarms.kinds import KINDS
+from nfvportal.portal.web.pages.tables import Badge, time_html
+
+_NOT_LIVE: Final = {
+    "draft": "Not planned yet.",
+    "planned": "Planned, but not deployed.",
+    "removed": "Not deployed.",
+    "failed": "The last deployment failed.",
+    "pending": "Deployment queued.",
+    "applying": "Deployment in progress.",
+    "live": "Undeploying.",
+}
+
+
+def verdict_part(request: HttpRequest, chain: Chain) -> HttpResponse:
+    """Show the status line."""
+    return render(request, "chains/parts/chain_verdict.html", verdict_context(chain))
+
+
+def verdict_context(chain: Chain) -> dict[str, Any]:
+    """Return the status line, a user's plan that is not applied yet, and one that the portal proposes."""
+    now, plans = chain_now(chain), plan_list(chain=chain.name).defer("inputs")
+    newest = plans.first()
+    requested = plans.exclude(reason__startswith=DRIFT).first() if newest and newest.is_automatic else newest
+    is_proposed = newest and newest.is_automatic and newest.is_feasible and newest != now.live_plan
+    return {
+        "verdict": replace(_verdict(now, is_planned=newest is not None), total=_rate(now)),
+        "planned": requested if requested and _is_waiting(requested, now) else None,
+        "proposed": newest if is_proposed else None,
+    }
+
+
+def _is_waiting(plan: Plan, now: ChainNow) -> bool:
+    status = now.deployment.status if now.deployment else ""
+    has_failed = status == "failed" and now.deployment is not None and now.deployment.plan_id == plan.pk
+    return plan != now.live_plan and status not in ("pending", "applying") and not has_failed
+
+
+def _rate(now: ChainNow) -> str:
+    planned = now.live_plan.content if now.live_plan else now.chain.definition
+    text = f"planned for {packet_rate_text(planned['rate_pps'])}"
+    rate_pps = now.fresh.rate_pps if now.fresh and now.live_plan else None
+    return text if rate_pps is None else f"{packet_rate_text(rate_pps)}, {text}"
+
+
+def _verdict(now: ChainNow, *, is_planned: bool) -> Verdict:
+    deployment, sample = now.deployment, now.fresh
+    if deployment is None or not deployment.is_active:
+        return _not_live(deployment, is_planned=is_planned)
+    if now.alarms and (kind := KINDS[now.alarms[0].kind]).severity == "critical":
+        return Verdict("down", Badge("failed", kind.title.lower()), now.alarms[0].words)
+    plan = deployment.plan
+    servers = ", ".join(plan.content["servers"])
+    where = f"plan {plan.pk}, deployment {deployment.epoch}, on {servers}{_draining(plan)}"
+    if sample is None:
+        last = format_html("last measured at {}", time_html(now.samples[0].at)) if now.samples else ""
+        text = format_html("Live, {}; {}.", where, last or "nothing measured yet")
+        return Verdict("unknown", Badge("stale", "no data"), text)
+    verdict = _flow_fault(now.flow) or _measured(now, sample, deployment)
+    return replace(verdict, text=f"{verdict.text}; {where}.")
+
+
+def _not_live(deployment: Deployment | None, *, is_planned: bool) -> Verdict:
+    status = "planned" if is_planned else "draft"
+    if deployment and deployment.status in _NOT_LIVE:
+        status = deployment.status
+    badge = Badge("running", "removing") if status == "live" else STATUS_BADGES[status]
+    text = f"{_NOT_LIVE[status]} {deployment.error if deployment else ''}".strip()
+    return Verdict("down" if status == "failed" else "unknown", badge, text)
+
+
+def _draining(plan: Plan) -> str:
+    """Name the instances that a plan keeps only for their open connections."""
+    split = plan.content.get("split") or {"routes": []}
+    numbers = [str(route + 1) for route in range(len(split["routes"])) if route not in split["buckets"]]
+    if not numbers:
+        return ""
+    subject = f"instances {', '.join(numbers)} drain" if numbers[1:] else f"instance {numbers[0]} drains"
+    return f"; {subject} until open connections end"
+
+
+def _flow_fault(flow: dict[str, int]) -> Verdict | None:
+    if not flow:
+        return None
+    if flow["out"] <= 0 < flow["dropped"]:
+        text = f"Network functions dropped all {flow['dropped']:,} packets in the last second"
+        return Verdict("degraded", Badge("degraded", "dropping all packets"), text)
+    if flow["out"] <= 0 < flow["in"]:
+        late = f"; {flow['timed_out']:,} timed out" if flow["timed_out"] > 0 else ""
+        text = f"{flow['in']:,} packets entered in the last second and none left{late}"
+        return Verdict("down", Badge("failed", "no output"), text)
+    if flow["lost"] > 0:
+        text = f"{flow['lost']:,} frames were lost at the attachment point in the last second"
+        return Verdict("degraded", Badge("degraded", "packet loss"), f"{text} (MTU exceeded or overload)")
+    return None
+
+
+def _measured(now: ChainNow, sample: LatencySample, deployment: Deployment) -> Verdict:
+    p99_us, target_ms = sample.latency_us_p99, now.chain.definition["slo_p99_ms"]
+    text = "No traffic" if p99_us is None else f"p99 {latency_text(p99_us)}"
+    if target_ms is not None:
+        text += f", target {target_text(target_ms)}"
+        if p99_us is not None and p99_us > target_ms * 1000:
+            return Verdict("down", Badge("failed", "above target"), text)
+    if count := len(now.alarms):
+        return Verdict("degraded", Badge("degraded", f"live, {count} alarm{pluralize(count)}"), text)
+    return Verdict("up", STATUS_BADGES.get(deployment.status, STATUS_BADGES["live"]), text)
