@@ -29,6 +29,8 @@ PAGES = {
     "/wan/report/": "WAN report",
     "/mptcp/upload/": "Upload a capture",
     "/mptcp/accuracy/": "Accuracy",
+    "/chains/tasks/block-websites/": "Block websites",
+    "/chains/tasks/intrusion-prevention/": "Turn on intrusion prevention",
     "/slices/": "Slices",
     "/slices/add/": "Request a slice",
     "/manual/tour.md": "Tour of the demo",

@@ -161,5 +161,5 @@ def test_every_entry_and_task_opens_for_those_who_are_offered_it(role: str, is_r
     urls |= {hit.url for hit in search_pages(user, "settings", EVERY)}
     for app in registry().manifests:
         urls |= {hit.url for task in app.tasks for hit in search_tasks(user, task.title, EVERY)}
-    statuses = {url: client.get(url, follow=True).status_code for url in urls if "/tasks/" not in url}
+    statuses = {url: client.get(url, follow=True).status_code for url in urls}
     assert {url: status for url, status in statuses.items() if status != 200} == {}
