@@ -47,6 +47,9 @@ class Box:
 
     def __init__(self, directory: Path, *, is_router: bool) -> None:
         self.client, self.server = new_network(), new_network()
+        for host in (self.client, self.server):
+            with inside_network(host):
+                write_sysctls({"net/mptcp/enabled": "1"})
         self.agent: subprocess.Popen[bytes] | None = None
         self.source: Path | None = None
         self._directory, self._is_router = directory, is_router
