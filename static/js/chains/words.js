@@ -4,7 +4,7 @@ const NONE = "–";
 const isNumber = (value) => typeof value === "number" && Number.isFinite(value);
 
 /** Whole numbers with commas between thousands. */
-export const grouped = (value) => (isNumber(value) ? Math.round(value).toString().replace(/\B(?=(\d{3})+$)/g, ",") : NONE);
+export const count = (value) => (isNumber(value) ? Math.round(value).toString().replace(/\B(?=(\d{3})+$)/g, ",") : NONE);
 
 /** Microseconds, as µs, ms or s. */
 export function duration(us) {
@@ -15,11 +15,6 @@ export function duration(us) {
   if (size >= 1e3) return `${(us / 1e3).toFixed(2)} ms`;
   return `${us.toFixed(size >= 100 || us === 0 ? 0 : 1)} µs`;
 }
-
-export const packetRate = (pps) => (isNumber(pps) ? `${pps < 10 ? pps.toFixed(1) : grouped(pps)} packets/s` : NONE);
-export const bytes = (count) => (isNumber(count) ? `${grouped(count)} B` : NONE);
-export const count = grouped;
-export const targetOf = (sloMs) => (isNumber(sloMs) ? `${sloMs} ms` : "no target");
 
 export const COPIES = { shared: "shared buffer", header: "header copy", full: "full copy" };
 
