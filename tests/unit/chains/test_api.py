@@ -205,6 +205,7 @@ def test_catalogue_lists_built_in_types(client: Client) -> None:
     assert firewall.keys() == {
         "slug", "title", "description", "profile", "service", "provenance", "implementation", "is_builtin",
         "can_run", "is_for_tests", "warning", "version", "updated_at", "updated_by", "parameters", "queries",
+        "form_schema",
     }  # fmt: skip
     assert firewall["profile"].keys() == {
         "reads", "writes", "adds_header", "removes_header", "drops", "drop_reads", "flags", "state", "shared_state",
