@@ -12,7 +12,7 @@ from nfvportal.datapath.linux.commands import find_program
 from tests.support.split_marker import needs_suricata
 
 pytestmark = [needs_suricata, pytest.mark.slow]
-NETWORKS = {"guests": ["10.1.0.0/24", "fd00:1::/64"], "cameras": ["10.2.0.0/24"]}
+NETWORKS = {"guests": ["10.1.0.0/24", "fd00:1::/64"], "cameras": ["10.2.0.0/24"], "lab": ["fd00:2::/64"]}
 FLOWS = [
     ("10.1.0.5", "192.0.2.1"),
     ("192.0.2.2", "10.1.0.6"),
@@ -40,7 +40,8 @@ def record(source: str, destination: str) -> bytes:
 
 
 @pytest.mark.parametrize(
-    ("name", "inspected"), [("guests", FLOWS[:3]), ("cameras", FLOWS[3:4]), ("absent", [])]
+    ("name", "inspected"),
+    [("guests", FLOWS[:3]), ("cameras", FLOWS[3:4]), ("lab", FLOWS[4:]), ("absent", [])],
 )
 def test_only_the_named_networks_are_inspected(tmp_path, name, inspected):
     typed = {"rules": 'alert udp any any -> any any (content:"marker"; sid:1;)', "networks": [name]}
