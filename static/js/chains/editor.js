@@ -9,7 +9,7 @@ import { FormService } from "./form_service.js";
 import { preselectedOf } from "./params.js";
 import { EditHistory, NFS_MAX, addNf, draftOf, isSame, moveNf, problemsOf, removeNf } from "./model.js";
 import { showPairs } from "./pairs.js";
-import { clearPlan, showInfeasible, showPlan } from "./proposal.js";
+import { clearPlan, showPlan } from "./proposal.js";
 import { keptDrafts, mergeWith, saveDraft } from "./saving.js";
 import { Settings } from "./settings.js";
 import { Strip, filterPalette, showHistoryButtons, showPalette } from "./strip.js";
@@ -248,11 +248,9 @@ export class Editor {
       this.serverErrors = news.errors.map((error) => ({ field: error.field, words: error.limit }));
       this.show();
     }
-    const names = this.draft.nfs.map((nf) => nf.name);
-    if (news.pairs) showPairs(find("#pairs"), news.pairs, names, (pair) => find('[data-part="graph"]', panel).chainGraph?.markPair(pair?.first, pair?.second));
+    if (news.pairs) showPairs(find("#pairs"), news.pairs);
     if (isNew && !this.draft.nfs.length) {
       find("#pairs").replaceChildren(make("p", { class: "empty" }, "No NF pairs yet."));
-      find("#pairs").pairsKey = "";
       clearPlan(panel, "No plan yet.");
     }
     if (news.answer) this.takeAnswer(panel, news.answer);
@@ -266,8 +264,7 @@ export class Editor {
       this.servers = servers;
       this.show();
     }
-    if (answer.kind === "infeasible") showInfeasible(panel, answer, { draft: this.draft });
-    else showPlan(panel, answer, { draft: this.draft });
+    showPlan(panel, answer);
   }
 
   tell(level, title, words, ...buttons) {

@@ -101,9 +101,6 @@ export function changeNf(draft, index, patch) {
   return { ...draft, nfs: draft.nfs.map((nf, position) => (position === index ? { ...nf, ...patch } : nf)) };
 }
 
-export const changeChain = (draft, patch) => ({ ...draft, ...patch });
-export const changeMatch = (draft, patch) => ({ ...draft, match: { ...draft.match, ...patch } });
-
 function nfProblems(nf, index, names) {
   const found = [];
   const add = (field, words) => found.push({ field: `nfs[${index}].${field}`, words });
