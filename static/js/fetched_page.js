@@ -33,6 +33,7 @@ class Source {
     this.waitMs = LEAST_WAIT_MS;
     this.timer = 0;
     this.requestCount = 0;
+    this.isWaiting = false;
     const paced = holder ?? all("[data-every-s]:not([data-source])")[0];
     setInterval(() => document.hidden || this.ask(), 1000 * Number(paced?.dataset.everyS ?? ANYWAY_S));
   }
@@ -46,7 +47,14 @@ class Source {
   }
 
   ask() {
-    this.timer ||= setTimeout(() => this.fetch(), this.waitMs);
+    this.timer ||= setTimeout(() => this.fetchAfterAnswer(), this.waitMs);
+  }
+
+  /** A new request would discard the answer that a slow server is still preparing. */
+  fetchAfterAnswer() {
+    this.timer = 0;
+    if (this.isWaiting) this.ask();
+    else this.fetch();
   }
 
   async fetch() {
@@ -56,9 +64,12 @@ class Source {
     const startedMs = performance.now();
     this.requestCount += 1;
     const number = this.requestCount;
-    const answer = await fetch(this.address, { headers: { "X-Fetched": "1" } }).catch(() => null); // the live stream reports an outage, and asks after it
+    this.isWaiting = true;
+    const signal = AbortSignal.timeout(1000 * ANYWAY_S);
+    const answer = await fetch(this.address, { headers: { "X-Fetched": "1" }, signal }).catch(() => null); // the live stream reports an outage, and asks after it
     const text = answer?.ok ? await answer.text().catch(() => "") : "";
     if (number !== this.requestCount) return;
+    this.isWaiting = false;
     if (!this.holder && (answer?.status === 404 || answer?.redirected)) location.reload();
     else if (text && !answer?.redirected) this.show(new DOMParser().parseFromString(text, "text/html"));
     this.waitMs = Math.max(LEAST_WAIT_MS, SHARE * (performance.now() - startedMs));
