@@ -136,11 +136,11 @@ let followed = Promise.resolve();
 
 /**
  * One after the other: each page's links hold what was chosen before.
- * @param {HTMLElement} link
+ * @param {HTMLElement | SVGAElement} link
  */
 function follow(link) {
   followed = followed.then(() => {
-    const now = all(`[data-names="${CSS.escape(link.dataset.names ?? "")}"]`)[0] ?? link;
+    const now = document.querySelector(`[data-names="${CSS.escape(link.dataset.names ?? "")}"]`) ?? link;
     const address = now.getAttribute("href") ?? "";
     history.pushState(null, "", address.includes("#") ? address : address + location.hash);
     return fetchNow();
@@ -149,8 +149,8 @@ function follow(link) {
 
 document.addEventListener("click", (event) => {
   const control = event.target instanceof Element && event.target.closest("[data-method], [data-post], [data-delete], a[data-here]");
-  if (!(control instanceof HTMLElement)) return;
-  if (!(control instanceof HTMLAnchorElement)) carryOut(control);
+  if (!(control instanceof HTMLElement || control instanceof SVGAElement)) return;
+  if (!(control instanceof HTMLAnchorElement || control instanceof SVGAElement)) carryOut(control);
   else if (!(event.ctrlKey || event.metaKey || event.shiftKey)) {
     event.preventDefault();
     follow(control);
