@@ -42,9 +42,9 @@ class Edge:
 
     @property
     def mark_at(self) -> Point:
-        """Where a cut is marked; off the middle, in which several lines may cross."""
+        """Where a cut is marked; near one end, because other lines cross further in."""
         (x1, y1), (x2, y2) = self.one.at, self.other.at
-        return round(0.58 * x1 + 0.42 * x2, 1), round(0.58 * y1 + 0.42 * y2, 1)
+        return round(0.73 * x1 + 0.27 * x2, 1), round(0.73 * y1 + 0.27 * y2, 1)
 
 
 @dataclass(frozen=True, slots=True)
