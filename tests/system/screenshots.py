@@ -11,7 +11,12 @@ from tests.support.waiting import wait_until
 
 # File name -> the page, and the height of the picture in pixels. An app's traffic rises while its page is open; the
 # overview comes last, so that its tiles show that.
-SCREENSHOTS = {"chain": ("/chains/inspection/", 1000), "wan": ("/wan/", 1000), "overview": ("/", 830)}
+SCREENSHOTS = {
+    "editor": ("/chains/inspection/?nf=firewall#definition", 1000),
+    "chain": ("/chains/inspection/", 1000),
+    "wan": ("/wan/pairs/branch-hq/", 1000),
+    "overview": ("/", 830),
+}
 WIDTH = 1360
 HISTORY_MS = 15_000  # charts need something to show
 STALE = '.state:is([data-state="stale"], [data-state="unknown"]):visible'

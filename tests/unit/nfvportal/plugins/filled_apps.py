@@ -182,7 +182,7 @@ def chains_fill(actor):
     ports = {"device": wire, "lan_interface": "fw-lan", "wan_interface": "fw-wan"}
     probe = {"probe": "tcp", "probe_source": "10.1.0.9", "probe_destination": "192.0.2.9", "probe_port": 443}
     router = {"name": "fw", "nf_type": "wall", "kind": "router", "probe_gateway": "10.1.0.1"}
-    appliance_save(row=Appliance(), fields=router | ports | probe, actor=actor)
+    appliance_save(row=Appliance(), fields=router | ports | probe | {"is_draining": True}, actor=actor)
     draft = {
         "name": "draft",
         "copy_of": "secure",
