@@ -29,7 +29,14 @@ SECTIONS: Final[dict[str, tuple[str, tuple[Space, ...]]]] = {
     ),
     "Other numbers": (
         "The log group is that of NFLOG.",
-        ("qdisc handle", "filter priority", "filter handle", "log group", "MPTCP endpoint"),
+        (
+            "qdisc handle",
+            "filter priority",
+            "filter handle",
+            "log group",
+            "interface group",
+            "MPTCP endpoint",
+        ),
     ),
 }
 HEXADECIMAL: Final[tuple[Space, ...]] = ("mark", "conntrack mark", "qdisc handle", "filter handle")

@@ -14,6 +14,7 @@ Space = Literal[
     "filter priority",
     "filter handle",
     "log group",
+    "interface group",
     "MPTCP endpoint",
     "prerouting",
     "input",

@@ -103,6 +103,9 @@ FILTER_PRIORITY: Final = _one("Attachment points: tc filters", "filter priority"
 FILTER_HANDLES: Final = _block("Attachment points: tc filters", "filter handle", 0x4E460000, 16)
 SUBFLOW_LOG_GROUP: Final = _one("Subflow reports", "log group", 20_038)
 PROXY_LOG_GROUP: Final = _one("TCP proxy: delayed handshakes", "log group", 20_039)
+DELETION_GROUP: Final = _one(
+    "Chain servers: interfaces while they are deleted", "interface group", 0x6E667664
+)
 PROXY_HANDLE: Final = _one("TCP proxy: packet priority of delayed handshakes", "qdisc handle", 0x4E44)
 PROXY_ENDPOINTS: Final = _block("TCP proxy", "MPTCP endpoint", 200, 8)
 

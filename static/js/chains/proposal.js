@@ -14,8 +14,6 @@ export function showPlan(_panel, result) {
   drawGraphs();
 }
 
-export const showInfeasible = showPlan;
-
 /**
  * @param {Element} _panel
  * @param {string} text

@@ -389,6 +389,8 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/chains/placement/": READ,
     "/chains/fabric/devices/": READ,
     "/chains/servers/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    "/chains/tasks/block-websites/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    "/chains/tasks/intrusion-prevention/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/classifiers/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/classifiers/{device_id}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/classifiers/{device_id}/remove/": {

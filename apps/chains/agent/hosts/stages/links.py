@@ -13,6 +13,7 @@ from apps.chains.agent.shared.interfaces import keep_stack_off
 from apps.chains.agent.shared.local_fabric import VETH_MTU
 from apps.chains.agent.shared.stage_ports import STAGE_INTERFACE, outer_ends
 from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.numbers import DELETION_GROUP
 from nfvportal.datapath.linux.offloads import gro_wait_set, napi_threaded_set, udp_segmentation_off
 from nfvportal.datapath.linux.syscalls import offloads_off, offloads_on, set_interface_up
 
@@ -21,8 +22,6 @@ RUNNING_WITHIN_S: Final = 2.0
 GRO_WAIT_NS: Final = 100_000
 # Above this rate, a thread takes what follows a program off its CPU. Waking that would delay a lone packet.
 THREADED_FROM_PPS: Final = 10_000
-# Interfaces are deleted as a group: the kernel then waits only once for the packets in them.
-_DOOMED_GROUP: Final = 0x6E66_7664
 _SIOCGIFFLAGS, _IFF_RUNNING = 0x8913, 0x40
 _in_use: set[str] = set()
 
@@ -59,10 +58,11 @@ def remove_leftovers() -> None:
 
 
 def _delete(names: Iterable[str]) -> None:
-    if lines := [f"link set {name} group {_DOOMED_GROUP}" for name in names]:
+    """Delete them as a group: the kernel then waits only once for the packets in them."""
+    if lines := [f"link set {name} group {DELETION_GROUP}" for name in names]:
         with suppress(OSError):  # one goes by itself with its peer's namespace
             run_command(
-                ["ip", "-force", "-batch", "-"], "\n".join([*lines, f"link delete group {_DOOMED_GROUP}"])
+                ["ip", "-force", "-batch", "-"], "\n".join([*lines, f"link delete group {DELETION_GROUP}"])
             )
 
 
