@@ -83,6 +83,7 @@ REST: dict[str, dict[str, Rule]] = {
     **{
         f"/api/v1/automation/rules/{{pk}}/{verb}/": {"POST": Rule(OPERATOR)} for verb in ("enable", "disable")
     },
+    "/automation/rules/dry-run/": {"POST": Rule(VIEWER, 400, is_question=True)},  # the same, as HTML
     "/api/v1/automation/rules/dry-run/": {"POST": Rule(VIEWER, 400, is_question=True)},
     **{f"/api/v1/automation/{path}/": READ for path in ("rules/{pk}/dry-run", "matches", "matches/{pk}")},
     "/api/v1/slices/slices/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
@@ -346,7 +347,6 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/alarms/silences/{pk}/delete/": {"POST": Rule(OPERATOR, 302)},
     **{f"/automation/{path}": READ for path in ("", "actions/", "rules/{pk}/")},
     "/automation/rules/add/": READ,
-    "/automation/rules/dry-run/": {"POST": Rule(VIEWER, 400, is_question=True)},
     "/events/": READ,
     "/sites/": READ,
     "/sites/{pk}/": READ,
