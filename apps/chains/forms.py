@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from typing import Any
+from urllib.parse import urlencode
 
 from django import forms
 from django.urls import reverse
@@ -90,7 +91,7 @@ class AttachmentForm(GuidedForm):
         label="LAN interface",
         max_length=15,
         required=False,
-        help_text="Default: ingress.",
+        help_text="Default: a WAN gateway's LAN port, else ingress.",
     )
     wan_interface = forms.CharField(
         label="WAN interface",
@@ -135,6 +136,7 @@ class AttachmentForm(GuidedForm):
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
+        self.fields["name"].initial = self.initial.get("gateway")
         if "name" in self.initial:
             self.heading, self.submit = f"Attachment point {self.initial['name']}", "Save"
             for name in ("site", "name"):
@@ -166,7 +168,14 @@ class AttachmentForm(GuidedForm):
         if self.initial.get("runs_functions") and not is_local:
             roles_remove(device=device, roles=[SERVER_ROLE], actor=actor)
         fields = {name: data[name] for name in EDITABLE}
-        ports = {name: data[name] for name in ("lan_interface", "wan_interface")}
+        if (
+            data["mode"] != AttachmentMode.TRANSPARENT
+            and not device.interfaces.filter(name="ingress").exists()
+        ):
+            fields["lan_interface"] = data["lan_interface"] or min(
+                routed_networks(device).values(), default=""
+            )
+        ports = {name: fields[name] for name in ("lan_interface", "wan_interface")}
         fields["mode"] = data["mode"] or mode_of(AttachmentPoint(device_id=device.pk, **ports))
         defaults = (
             AttachmentPoint(wan_interface="")
@@ -179,9 +188,13 @@ class AttachmentForm(GuidedForm):
         notes = [] if is_local else [_FABRIC.format("chain servers")]
         if unknown := ", ".join(sorted(set(data["skipped_networks"]) - routed_networks(device).keys())):
             notes.append(f"{device.name} has no network {unknown} yet, so leaving it out has no effect.")
-        return Added(
-            f"Attachment point {device.name} saved", [device], reverse("chain-devices"), "Show status", notes
-        )
+        url, label = reverse("chain-devices"), "Show status"
+        if "gateway" in self.initial:
+            url, label = (
+                f"{reverse('chain-new')}?{urlencode({'attachment': device.name})}",
+                "Create the chain",
+            )
+        return Added(f"Attachment point {device.name} saved", [device], url, label, notes)
 
 
 def _device(data: dict[str, Any], roles: Sequence[str], actor: Actor) -> Device:

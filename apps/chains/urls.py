@@ -11,6 +11,7 @@ urlpatterns = [
     path("catalogue/", catalogue.catalogue, name="chain-catalogue"),
     path("placement/", placement.placement, name="chain-placement"),
     # Two segments, so that these hide no chain's page.
+    path("tasks/unblock-websites/", security_tasks.unblock_websites, name="chain-unblock-websites"),
     path("tasks/block-websites/", security_tasks.block_websites, name="chain-block-websites"),
     path(
         "tasks/intrusion-prevention/", security_tasks.intrusion_prevention, name="chain-intrusion-prevention"

@@ -11,6 +11,7 @@ TASKS = (
         "URL filter web site content domain name guests staff deny blocklist blacklist HTTPS",
         ADMIN,
     ),
+    Task("Unblock websites", "/sites/?tab=security", "allow URL filter web site domain name remove", ADMIN),
     Task(
         "Turn on intrusion prevention",
         "/chains/tasks/intrusion-prevention/",

@@ -61,6 +61,13 @@ def chains_at(device: Device) -> list[Chain]:
     return [row for row in rows.select_related("managed") if deployment_state(row) is not False]
 
 
+def require_live(chain: Chain) -> None:
+    """Raise ``InvalidInputError`` if deploying a chain would also deploy somebody's saved edits."""
+    if deployment_state(chain) is None:
+        limit = f"The chain {chain} has saved changes that are not live. Apply or undo them first."
+        raise InvalidInputError("", limit)
+
+
 def rule_at(chain: Chain, prefixes: Mapping[str, Sequence[str]]) -> Rule:
     """Return which packets the newest version of a chain takes, at a site with these networks."""
     definition, managed = definition_of(chain), getattr(chain, "managed", None)
@@ -169,9 +176,7 @@ class Insertion:
         yield Edit("chains.attachment_points", point.pk, {"device": gateway.name, **values})
 
     def _extension(self, chain: Chain, rule: Rule) -> Edit:
-        if deployment_state(chain) is None:
-            limit = f"The chain {chain} has saved changes that are not live. Apply or undo them first."
-            raise InvalidInputError("", limit)
+        require_live(chain)
         before = definition_of(chain)
         nfs = self._with_function(chain, [] if self._wanted.covers(rule) else self._networks)
         values: dict[str, Any] = {"nfs": nfs, "deployed": True}

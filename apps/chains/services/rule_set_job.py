@@ -132,7 +132,7 @@ def _roll_out(job: JobHandle, row: RuleSet, version: RuleSetVersion) -> dict[str
         _settle(row.pk, None)
         raise
     _settle(row.pk, version)
-    job.progress(1.0, f"{version.rule_count:,} rules are current")
+    job.progress(1.0, f"the new version is current; rules: {version.rule_count:,}")
     return {"updated": len(due), "postponed": len(using) - len(due), "stages": len(stages)}
 
 

@@ -12,6 +12,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.config.changes.pages import object_page
 from nfvportal.portal.inventory.guided_form import guided_page
+from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 DEVICE_COLUMNS = (
@@ -72,8 +73,12 @@ def server_add(request: HttpRequest) -> HttpResponse:
 
 @role_required(Role.ADMIN)
 def classifier_add(request: HttpRequest) -> HttpResponse:
-    """Add an attachment point and show its enrolment command."""
-    return guided_page(request, AttachmentForm)
+    """Add an attachment point and show its enrolment command. ``?gateway=`` preselects a device."""
+    name = request.GET.get("gateway", "")
+    gateway = Device.objects.filter(name=name).first() if name.isprintable() else None
+    return guided_page(
+        request, AttachmentForm, {"site": gateway.site.name, "gateway": name} if gateway else None
+    )
 
 
 @role_required(Role.ADMIN)

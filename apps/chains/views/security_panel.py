@@ -1,6 +1,6 @@
 """The chains of a site's Security tab, in the order of their precedence."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import urlencode
 
@@ -23,6 +23,7 @@ from apps.chains.services.deployment_requests import (
     deployment_state,
 )
 from apps.chains.services.insertion import rule_at
+from apps.chains.services.unblocking import blocked_names
 from apps.chains.specs import CLASSIFIER_ROLE, attachment_of
 from apps.chains.views.security_tasks import GATEWAY_ROLE
 from nfvportal.plugins import Cell, SitePanel
@@ -44,17 +45,6 @@ def chains_panel(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
         devices_with_role(CLASSIFIER_ROLE).filter(site=site).select_related("attachment_point")
     )
     skipped = [name for each in classifiers for name in coverage_of(attachment_of(each)).skipped]
-    actions = []
-    if has_role(request.user, Role.ADMIN) and site.devices.filter(roles__contains=[GATEWAY_ROLE]).exists():
-        query = urlencode({"site": site.name})
-        actions = [
-            Cell("Block websites", f"{reverse('chain-block-websites')}?{query}"),
-            Cell("Turn on intrusion prevention", f"{reverse('chain-intrusion-prevention')}?{query}"),
-        ]
-    if classifiers and has_role(request.user, Role.OPERATOR):
-        actions.append(
-            Cell("New chain", f"{reverse('chain-new')}?{urlencode({'attachment': classifiers[0].name})}")
-        )
     yield SitePanel(
         "Service chains",
         COLUMNS,
@@ -62,8 +52,24 @@ def chains_panel(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
         "No chain filters or inspects this site's traffic.",
         note=NOTE,
         warning=f"These networks skip the chains: {', '.join(skipped)}." if skipped else "",
-        actions=actions,
+        actions=list(_actions(request, site, classifiers)),
     )
+
+
+def _actions(request: HttpRequest, site: Site, classifiers: Sequence[Device]) -> Iterator[Cell]:
+    gateway = site.devices.filter(roles__contains=[GATEWAY_ROLE], standby_for=None).first()
+    if gateway and has_role(request.user, Role.ADMIN):
+        query = urlencode({"site": site.name})
+        yield Cell("Block websites", f"{reverse('chain-block-websites')}?{query}")
+        if blocked_names(classifiers):
+            yield Cell("Unblock websites", f"{reverse('chain-unblock-websites')}?{query}")
+        yield Cell("Turn on intrusion prevention", f"{reverse('chain-intrusion-prevention')}?{query}")
+        if not classifiers:
+            yield Cell(
+                "New chain", f"{reverse('chain-classifier-add')}?{urlencode({'gateway': gateway.name})}"
+            )
+    if classifiers and has_role(request.user, Role.OPERATOR):
+        yield Cell("New chain", f"{reverse('chain-new')}?{urlencode({'attachment': classifiers[0].name})}")
 
 
 def _rows(classifier: Device) -> Iterator[list[Cell]]:
@@ -125,7 +131,7 @@ def _summary(nf: NfJson) -> str:
     if nf["type"] == "url_filter" and params.get("blocked"):
         return f"Blocks {_some(params, 'blocked')}{scope}."
     if nf["type"] == "suricata_ips" and params.get("rule_sets"):
-        return f"Inspects with {_some(params, 'rule_sets')}{scope}."
+        return f"Inspects with the rule set {_some(params, 'rule_sets')}{scope}."
     return ""
 
 

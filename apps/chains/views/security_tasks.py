@@ -1,4 +1,4 @@
-"""The guided tasks *Block websites* and *Turn on intrusion prevention*."""
+"""The guided tasks *Block websites*, *Unblock websites* and *Turn on intrusion prevention*."""
 
 import re
 from collections.abc import Sequence
@@ -7,11 +7,13 @@ from typing import Any, Final
 
 from django import forms
 from django.db.models import Q
-from django.http import HttpRequest, HttpResponse, QueryDict
+from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 
 from apps.chains.models import Chain, FailurePolicy, RuleSet
+from apps.chains.selectors.devices import devices_with_role
 from apps.chains.services.insertion import Function, Insertion
-from apps.chains.specs import SURICATA_ROLE
+from apps.chains.services.unblocking import blocked_names, unblocking_edits
+from apps.chains.specs import CLASSIFIER_ROLE, SURICATA_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.domain_names import ascii_name
 from nfvportal.common.inputs.values import quoted
@@ -64,18 +66,13 @@ class SecurityTask(ChangeForm):
         self.fields["site"].widget = SuggestingInput(sites.values_list("name", flat=True)[:SUGGESTIONS_MAX])
         self.fields["site"].initial = site and site.name
         tags = sorted({tag for tags in sites.values_list("tags", flat=True) for tag in tags})
-        self._choose("tag", {"": "", **{tag: tag for tag in tags}})
+        _choose(self.fields["tag"], {"": "", **{tag: tag for tag in tags}})
         if not tags:
             del self.fields["tag"]
         names = {name for each in _gateways(Q(site=site) if site else Q()) for name in network_prefixes(each)}
-        self._choose("networks", {name: name for name in sorted(names)})
+        _choose(self.fields["networks"], {name: name for name in sorted(names)})
         if site:
             self.back = _security_tab(site)
-
-    def _choose(self, name: str, choices: dict[str, str]) -> None:
-        field = self.fields[name]
-        assert isinstance(field, forms.ChoiceField)
-        field.choices = list(choices.items())
 
     def function(self) -> Function:
         """Return what to add."""
@@ -146,6 +143,37 @@ class BlockWebsitesForm(SecurityTask):
         return Function("url_filter", "web-filter", "Blocked websites", params, protocols=("tcp", "udp"))
 
 
+class UnblockWebsitesForm(ChangeForm):
+    """Removes names from the URL filters of one site."""
+
+    heading = "Unblock websites"
+    always_previews = True
+    submit, confirm = SecurityTask.submit, SecurityTask.confirm
+    success, manual = SecurityTask.success, SecurityTask.manual
+    steps = (Step("Websites", ["websites", "others"]),)
+
+    websites = ChoicesField(())
+    others = ListField(label="Or enter names", required=False, help_text="As they were blocked.")
+
+    def __init__(self, data: QueryDict | None, site: Site | None) -> None:
+        super().__init__(data)
+        if site is None:
+            raise Http404("Open this page from a site's Security tab.")
+        self.back = _security_tab(site)
+        self._classifiers = list(devices_with_role(CLASSIFIER_ROLE).filter(site=site))
+        self._blocked = blocked_names(self._classifiers)
+        _choose(self.fields["websites"], {name: name for name in self._blocked[:SUGGESTIONS_MAX]})
+
+    def edits(self) -> list[Edit]:
+        """Return the edits of the site's chains."""
+        names = {*self.cleaned_data["websites"], *self.cleaned_data["others"]}
+        if not names:
+            raise InvalidInputError("websites", "Select a website.")
+        if unknown := names.difference(self._blocked):
+            raise InvalidInputError("others", f"{quoted(min(unknown))} is not blocked at this site.")
+        return list(unblocking_edits(self._classifiers, names))
+
+
 class IntrusionPreventionForm(SecurityTask):
     """Adds Suricata as an IPS."""
 
@@ -171,7 +199,7 @@ class IntrusionPreventionForm(SecurityTask):
         self._rule_sets = list(RuleSet.objects.order_by("name").values_list("name", flat=True))
         choices = {name: name for name in self._rule_sets}
         choices.setdefault(PUBLIC_RULES["name"], "Emerging Threats Open, downloaded daily")
-        self._choose("rule_set", choices)
+        _choose(self.fields["rule_set"], choices)
 
     def function(self) -> Function:
         """Return the IPS."""
@@ -186,6 +214,11 @@ class IntrusionPreventionForm(SecurityTask):
         """Also add the public rule set, if it is new."""
         is_new = self.cleaned_data["rule_set"] not in self._rule_sets
         return [*([Edit("chains.rule_sets", None, dict(PUBLIC_RULES))] if is_new else []), *super().edits()]
+
+
+def _choose(field: forms.Field, choices: dict[str, str]) -> None:
+    assert isinstance(field, forms.ChoiceField)
+    field.choices = list(choices.items())
 
 
 def _gateways(selection: Q) -> list[Device]:
@@ -223,6 +256,12 @@ def _task_page(request: HttpRequest, form: Any) -> HttpResponse:
 def block_websites(request: HttpRequest) -> HttpResponse:
     """Show the task; ``?site=`` preselects a site."""
     return _task_page(request, BlockWebsitesForm)
+
+
+@role_required(Role.ADMIN)
+def unblock_websites(request: HttpRequest) -> HttpResponse:
+    """Show the task for ``?site=``."""
+    return _task_page(request, UnblockWebsitesForm)
 
 
 @role_required(Role.ADMIN)

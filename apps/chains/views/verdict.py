@@ -16,6 +16,8 @@ from apps.chains.views.words import STATUS_BADGES, latency_text, packet_rate_tex
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.web.pages.tables import Badge, time_html
 
+# On a quiet network, a second may hold nothing but a few denied packets.
+_DROPS_MIN: Final = 10
 _NOT_LIVE: Final = {
     "draft": "Not planned yet.",
     "planned": "Planned, but not deployed.",
@@ -97,10 +99,10 @@ def _draining(plan: Plan) -> str:
 def _flow_fault(flow: dict[str, int]) -> Verdict | None:
     if not flow:
         return None
-    if flow["out"] <= 0 < flow["dropped"]:
+    if flow["out"] <= 0 and flow["dropped"] >= _DROPS_MIN:
         text = f"Network functions dropped all {flow['dropped']:,} packets in the last second"
         return Verdict("degraded", Badge("degraded", "dropping all packets"), text)
-    if flow["out"] <= 0 < flow["in"]:
+    if flow["out"] <= 0 < flow["in"] - flow["dropped"]:
         late = f"; {flow['timed_out']:,} timed out" if flow["timed_out"] > 0 else ""
         text = f"{flow['in']:,} packets entered in the last second and none left{late}"
         return Verdict("down", Badge("failed", "no output"), text)

@@ -50,7 +50,8 @@ def _owners(forward: PortForward) -> list[Device]:
     pairs = list(gateway.pairs_a.select_related("gateway_b").prefetch_related("links__link"))
     if pairs and not any(pair.internet_access in MODES for pair in pairs):
         raise InvalidInputError(
-            "via", "needs managed Internet access at this site, which returns the replies"
+            "via",
+            "needs managed Internet access at this site, which returns the replies; set it on the WAN tab",
         )
     if forward.via == PROVIDERS:
         if pairs and not any(is_internet_link(row.link) for pair in pairs for row in pair.links.all()):

@@ -132,6 +132,7 @@ def test_queries_do_not_grow_with_rows(operator, path):
             "no output 20 packets entered in the last second and none left; 18 timed out",
         ),
         ({"count": 120, "out": 98, "dropped": 21}, "dropping all packets Network functions dropped all 20"),
+        ({"count": 101, "out": 98, "dropped": 2}, "live"),
         ({"count": 200, "lost": 4}, "packet loss 4 frames were lost"),
     ],
 )

@@ -389,6 +389,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/chains/placement/": READ,
     "/chains/fabric/devices/": READ,
     "/chains/servers/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
+    "/chains/tasks/unblock-websites/": {"GET": Rule(ADMIN, 404), "POST": Rule(ADMIN, 404)},  # it needs a site
     "/chains/tasks/block-websites/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/tasks/intrusion-prevention/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/classifiers/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},

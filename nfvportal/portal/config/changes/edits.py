@@ -167,8 +167,9 @@ class _Run:
         self._recorder.watch([row], deletes=edit.values is None)
         now, wanted = snapshot(section, row), edit.values or {}
         self._names[at] = key_name(key_of(section, now))
+        advice = ". Revert the later change first, or edit the object" if edit.is_undo else ""
         return [
-            self._problem(at, name, "has been changed since")
+            self._problem(at, name, f"has been changed since{advice}")
             for name, seen in edit.seen.items()
             if (name in wanted or edit.values is None) and now.get(name) not in (seen, wanted.get(name, seen))
         ]

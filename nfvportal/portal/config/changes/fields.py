@@ -45,11 +45,9 @@ def label_of(section: Section, name: str) -> str:
     """Return what pages call a field, without its unit."""
     label = section.labels.get(name) or str(getattr(section.fields.get(name), "label", None) or name)
     label = re.sub(r"\b[Uu]rl\b", "URL", label)
-    return str(
-        capfirst(
-            re.sub(rf"^Is | \(.*\)$| {name.rpartition('_')[2]}$" if unit_of(name) else "^Is ", "", label)
-        )
-    )
+    if unit := unit_of(name):
+        label = re.sub(rf" \(.*\)$|,? {name.rpartition('_')[2]}$|, {unit}$", "", label)
+    return str(capfirst(label.removeprefix("Is ")))
 
 
 def default_of(field: Any) -> Any:

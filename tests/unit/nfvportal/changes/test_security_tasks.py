@@ -258,3 +258,27 @@ def test_one_log_has_the_drops_of_zones_and_chains_by_host_name(admin, gateway):
     report(*ends.values(), "tcp:23", 3)
     assert not ChainDrop.objects.exists()
     assert "Drops are logged only while usage is recorded." in tab(admin)
+
+
+def test_a_website_is_unblocked_after_later_changes(admin):
+    FormPage(admin, BLOCK).save(websites="games.test video.test")
+    block = ChangeSet.objects.latest("pk")
+    deploy_requested()
+    unblock = BLOCK.replace("block", "unblock")
+    assert "Unblock websites" in tab(admin)
+    assert "is not blocked at this site" in FormPage(admin, unblock).send(others="news.test").errors
+    FormPage(admin, unblock).save(websites=["games.test"])
+    assert chains()["shop-web-filter"]["nfs"][0]["params"] == {"blocked": ["video.test"], "blocks_quic": True}
+    assert "Revert the later change first" in FormPage(admin, f"{block.get_absolute_url()}revert/").text
+    deploy_requested()
+    FormPage(admin, unblock).save(others="video.test")
+    assert chains()["shop-web-filter"]["nfs"][0]["params"] == {"blocked": [], "blocks_quic": False}
+    assert "Unblock websites" not in tab(admin)
+
+
+def test_the_first_chain_of_a_gateway_needs_no_knowledge_of_its_ports(admin):
+    page = admin.get(f"{Site.objects.get(name='shop').get_absolute_url()}security/").text
+    (link,) = re.findall(r'href="([^"]+)"[^>]*>\s*New chain', page)
+    assert f'href="/chains/new/?attachment={GATEWAY}"' in FormPage(admin, link).send().page
+    point = AttachmentPoint.objects.get()
+    assert (point.mode, point.lan_interface, point.wan_interface) == ("routed", "lan0", "")
