@@ -21,6 +21,7 @@ from nfvportal.datapath.plane.headers import BACK, tcp_flags
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.memory import load8, load64, store64
 from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.rule_table import rule_value
 from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 # A connection's value has its request's path, and above it the time of its last packet.
@@ -103,13 +104,33 @@ def reply_fork(tracker: int, key: int, flags: int, side: int, fork: int) -> int:
     return fork
 
 
+@inlined
+def _swap_keys(seen: int) -> None:
+    for at in range(seen, seen + KEY_BYTES, 8):
+        forth = load64(at)
+        store64(at, load64(at + BACK))
+        store64(at + BACK, forth)
+
+
+@inlined
+def _requests_take(tracker: int, seen: int, return_fork: int) -> bool:
+    """Whether the rules give the outbound direction of an inbound packet to the chain with this return path."""
+    _swap_keys(seen)
+    fork = rule_value(0, load64(tracker + Tracker.outbound_rules), seen)
+    _swap_keys(seen)
+    own = _path_with(tracker, TrackedPath.fork, fork)
+    return own != 0 and load64(own + TrackedPath.reply_fork) == return_fork
+
+
 @compiled
 def tracked_fork(tracker: int, rules: int, frame: int, seen: int, fork: int) -> int:
     """Like ``reply_fork``, for a plain packet and the rule table that gave it ``fork``."""
     if rules == load64(tracker + Tracker.outbound_rules):
         return reply_fork(tracker, seen, tcp_flags(frame, seen), INGRESS, fork)
     if rules == load64(tracker + Tracker.inbound_rules):
-        return reply_fork(tracker, seen + BACK, tcp_flags(frame, seen), EGRESS, fork)
+        found = reply_fork(tracker, seen + BACK, tcp_flags(frame, seen), EGRESS, fork)
+        # A chain without a return path may have lost the connection to a new chain, which then sees both directions.
+        return found or (fork if _requests_take(tracker, seen, fork) else 0)
     return fork
 
 
