@@ -15,7 +15,7 @@ from nfvportal.portal.web.manual.pages import DOCS_DIR
 PAGES = [DOCS_DIR.parent / "README.md", *sorted(DOCS_DIR.rglob("*.md"))]
 # Generated from the parsers, and checked by test_reference.py.
 COMMANDS = (DOCS_DIR / "reference" / "commands.md").read_text()
-SYNOPSES = dict(re.findall(r"^nfvportal ([a-z]+(?: [a-z]+)?)\b(.*)", COMMANDS, re.MULTILINE))
+SYNOPSES = dict(re.findall(r"^nfvportal ([a-z_]+(?: [a-z]+)?)\b(.*)", COMMANDS, re.MULTILINE))
 GROUPS = {command.split()[0] for command in SYNOPSES if " " in command}
 WITHOUT_SYNOPSIS = {"makemigrations", *re.findall(r"`nfvportal ([a-z]+)", COMMANDS)}
 # A command line, or a code span that omits the program, such as `nf check`.
