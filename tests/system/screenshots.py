@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 # File name -> the page, and the height of the picture in pixels. An app's traffic rises while its page is open; the
 # overview comes last, so that its tiles show that.
 SCREENSHOTS = {
-    "editor": ("/chains/inspection/?nf=firewall#definition", 1000),
+    "editor": ("/chains/inspection/?nf=firewall#definition", 1400),
     "chain": ("/chains/inspection/", 1000),
     "wan": ("/wan/pairs/branch-hq/", 1000),
     "overview": ("/", 830),
