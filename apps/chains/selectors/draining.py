@@ -1,9 +1,14 @@
 """Which instances of a live chain still have connections, by the reports of their servers."""
 
+from typing import Final
+
 from apps.chains.engine.hybrid import leaves
 from apps.chains.mapping import instance_name, planned_chain, planned_routes
 from apps.chains.models import Deployment, Plan, ServerReport
+from nfvportal.portal.inventory.models import Device, DeviceStatus
 from nfvportal.portal.inventory.standby import active_ids
+
+IDLENESS_SINCE: Final = (0, 11)
 
 
 def draining_count(plan: Plan) -> int:
@@ -18,11 +23,15 @@ def busy_route_count(row: Deployment) -> int:
         return 1
     machines = active_ids(set(row.device_ids.values()), "chains.server")
     reports = dict(ServerReport.objects.filter(device__in=machines.values()).values_list("device", "nfs"))
+    # These have not told only while an NF starts, for example with the connections that it had before a restart.
+    online = Device.objects.filter(pk__in=machines.values(), status=DeviceStatus.ONLINE)
+    telling = {each.pk for each in online if each.agent_version and not each.is_agent_older(IDLENESS_SINCE)}
     for route in range(len(roots) - 1, 0, -1):
         for leaf in leaves(roots[route]):
-            reported = reports.get(machines[row.device_ids[leaf.server]], {})
-            if not reported.get(instance_name(row.chain.name, nfs[leaf.index].name, route), {}).get(
-                "is_idle", True
-            ):
+            machine = machines[row.device_ids[leaf.server]]
+            reported = reports.get(machine, {}).get(
+                instance_name(row.chain.name, nfs[leaf.index].name, route), {}
+            )
+            if not reported.get("is_idle", machine not in telling):
                 return route + 1
     return 1

@@ -40,6 +40,13 @@ def report(server, instance, **said):
     )
 
 
+@pytest.mark.parametrize(("agent_version", "count"), [("0.12.0", 2), ("0.10.0", 1)])
+def test_an_instance_that_is_starting_may_have_connections(live, agent_version, count):
+    Device.objects.update(agent_version=agent_version)
+    report(servers(live.plan)[1], "nat.2")
+    assert len(servers(scaled_plan(live, 1))) == count
+
+
 def test_a_surplus_instance_drains_until_it_is_idle(live):
     first, second = servers(live.plan)
     report(second, "nat.2", is_idle=False)
