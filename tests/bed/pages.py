@@ -83,7 +83,7 @@ def watched_page(browser: Browser, base_url: str, **context_options: Any) -> Ite
 
     def on_console(message: ConsoleMessage) -> None:
         if message.type in {"error", "warning"}:
-            watched.complaints.append(f"{message.type}: {message.text}")
+            watched.complaints.append(f"{message.type}: {message.text} ({message.location['url']})")
 
     page.on("console", on_console)
     page.on("pageerror", lambda error: watched.complaints.append(f"exception: {error}"))

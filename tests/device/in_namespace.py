@@ -6,6 +6,7 @@ import os
 import subprocess
 import traceback
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, ParamSpec
 
@@ -79,7 +80,13 @@ def enter() -> None:
         Path("/proc/self/uid_map").write_text(f"0 {user_id} 1")
         Path("/proc/self/gid_map").write_text(f"0 {group_id} 1")
     ip("link set lo up")
-    write_sysctls({"net/mptcp/enabled": "1"})  # some kernels start with it off
+    mptcp_on()
+
+
+def mptcp_on() -> None:
+    """Some kernels start a namespace with Multipath TCP off, and keep it off in a user namespace."""
+    with suppress(OSError):
+        write_sysctls({"net/mptcp/enabled": "1"})
 
 
 def _private_wireguard_sockets() -> None:

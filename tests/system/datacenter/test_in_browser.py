@@ -145,19 +145,7 @@ def test_the_hybrid_chain_and_its_latency_show_at_once(admin_page: Page, watched
     expect(panel.locator("[data-infeasible]")).to_contain_text("Latency target not met")
 
 
-def test_drawn_planned_applied_traced_replanned_rolled_back(
-    browser: Browser, portal: WholePortal, admin_page: Page, watched: WatchedPage, live_chain: str
-) -> None:
-    page = admin_page
-    watched.open("/chains/new/")
-    draw(page, live_chain, "100")
-    save_and_apply(page, "key: secret", "default: allow")
-    drawn(page, "vpn", "monitor", "firewall", "load-balancer")
-    verdict = page.locator("#verdict")
-    expect(verdict).to_have_attribute("data-state", "up")
-    first = epoch(page)
-    expect(page.locator("#live-graph svg")).to_be_visible()
-    expect(page.locator('#measured [data-label="Measured"]').nth(1)).to_contain_text(re.compile("µs|ms"))
+def assert_counters_move(page):
     page.get_by_role("tab", name="Counters").click()
     hops = page.locator("#hops tr").filter(has_not_text="return")
     for name in ("vpn", "monitor", "firewall", "load-balancer"):
@@ -172,6 +160,22 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
     expect(histograms.filter(has_text="firewall")).to_contain_text(re.compile("[1-9]"))
     for chart in page.locator("#counters .chart").all():
         assert chart.evaluate("chart => chart.scrollHeight <= chart.clientHeight + 1"), "a chart is cut off"
+
+
+def test_drawn_planned_applied_traced_replanned_rolled_back(
+    browser: Browser, portal: WholePortal, admin_page: Page, watched: WatchedPage, live_chain: str
+) -> None:
+    page = admin_page
+    watched.open("/chains/new/")
+    draw(page, live_chain, "100")
+    save_and_apply(page, "key: secret", "default: allow")
+    drawn(page, "vpn", "monitor", "firewall", "load-balancer")
+    verdict = page.locator("#verdict")
+    expect(verdict).to_have_attribute("data-state", "up")
+    first = epoch(page)
+    expect(page.locator("#live-graph svg")).to_be_visible()
+    expect(page.locator('#measured [data-label="Measured"]').nth(1)).to_contain_text(re.compile("µs|ms"))
+    assert_counters_move(page)
     page.get_by_role("tab", name="Deployment").click()
     expect(page.locator("#deployed-devices tr").filter(has_text="dc-classifier")).to_contain_text("applied")
 

@@ -29,10 +29,11 @@ def test_a_former_fragment_opens_its_tab_with_the_query(admin_page, watched):
 def test_a_rejected_tool_keeps_its_input_and_the_address_of_the_tab(admin_page, watched):
     watched.expected.append("status of 400")
     watched.open("/wan/gateways/gw-a/tools/")
-    admin_page.get_by_label("Address or DNS name").fill("no such host")
+    tools = admin_page.get_by_role("region", name="Tools on gw-a")
+    tools.get_by_label("Address or DNS name").fill("no such host")
     with admin_page.expect_response(lambda response: response.status == 400):
-        admin_page.get_by_role("button", name="Traceroute").click()
+        tools.get_by_role("button", name="Traceroute").click()
     with admin_page.expect_response(lambda response: "x-fetched" in response.request.headers) as update:
         expect(admin_page.locator("#gateway-tools")).to_contain_text("Not started")
     assert (update.value.status, update.value.request.redirected_from) == (200, None)
-    expect(admin_page.get_by_label("Address or DNS name")).to_have_value("no such host")
+    expect(tools.get_by_label("Address or DNS name")).to_have_value("no such host")

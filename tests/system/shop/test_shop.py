@@ -96,7 +96,7 @@ def test_a_helper_lets_a_tftp_server_answer_from_another_port(built):
         lambda: seen_as(SHOP.guest, SHOP.internet, WEB) == PUBLIC["isp1"], "the first provider is in use"
     )
     assert not transfers()
-    built.submit("/wan/gateways/b1-gw/settings/helpers/", connection_helpers="FTP, tftp sip pptp")
+    built.submit("/wan/gateways/b1-gw/settings/helpers/", connection_helpers="FTP, tftp pptp")
     wait_until(transfers, "the file arrives")
 
 

@@ -25,7 +25,7 @@ from apps.chains.formats.device_spec import SPLIT_BY
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
 from tests.device.chains.agent.rack_chains import in_sequence
-from tests.device.in_namespace import ip
+from tests.device.in_namespace import ip, mptcp_on
 from tests.support.journal import journal_of
 from tests.support.rack import MACS, SERVERS, Rack, Run
 from tests.support.transfer import exchange
@@ -49,7 +49,7 @@ class Box:
         self.client, self.server = new_network(), new_network()
         for host in (self.client, self.server):
             with inside_network(host):
-                write_sysctls({"net/mptcp/enabled": "1"})
+                mptcp_on()
         self.agent: subprocess.Popen[bytes] | None = None
         self.source: Path | None = None
         self._directory, self._is_router = directory, is_router
