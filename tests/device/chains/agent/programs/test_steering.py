@@ -92,8 +92,8 @@ def change_plan(box, epoch, root):
     wait_until(lambda: epoch in box.samples(SERVER_ROLE)["epoch"], "the server has it")
     box.want(old_classifier | classifier | {"paths": old_classifier["paths"] + classifier["paths"]})
     wait_until(lambda: box.column("epoch") == [epoch] * 2, "the classifier has switched")
-    assert "still serves the previous plan" in wait_until(
-        lambda: box.column("kernel_problem")[0], "it says why"
+    wait_until(
+        lambda: "still serves the previous plan" in (box.column("kernel_problem")[0] or ""), "it says why"
     )
     box.want(old_classifier | classifier)
     box.want(server, SERVER_ROLE)
