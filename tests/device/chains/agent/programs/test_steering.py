@@ -110,7 +110,7 @@ def check_counters(box, wire, rng):
     def has_counted():
         (entered, _), (left, _), (dropped, _) = map(box.column, ("in", "out", "dropped"))
         drops = operator_counts(box, "drop")
-        is_balanced = entered - left == dropped == wire.evil_count + denied
+        is_balanced = entered - left - box.column("timed_out")[0] == dropped == wire.evil_count + denied
         return is_balanced and (drops["tested/firewall"], drops["tested/suricata_ips"]) == (
             denied,
             wire.evil_count,
