@@ -62,7 +62,7 @@ def chains_at(device: Device) -> list[Chain]:
 
 
 def require_live(chain: Chain) -> None:
-    """Raise ``InvalidInputError`` if deploying a chain would also deploy somebody's saved edits."""
+    """Raise ``InvalidInputError`` if deploying a chain would also deploy saved changes that are not live."""
     if deployment_state(chain) is None:
         limit = f"The chain {chain} has saved changes that are not live. Apply or undo them first."
         raise InvalidInputError("", limit)

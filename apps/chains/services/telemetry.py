@@ -116,7 +116,7 @@ def _hop(
 
 
 def _rate_pps(row: dict[str, Any], known: HopLatest | None) -> float | None:
-    """Return the rate since the last report. A counter that began anew has none."""
+    """Return the rate since the last report. There is none after a counter reset."""
     if known is None or row["in"] < known.counters.get("in", 0):
         return None
     elapsed_s = row["at_s"] - known.at.timestamp()

@@ -121,7 +121,7 @@ def test_replies_are_counted_for_themselves(row: Deployment) -> None:
     ]
 
 
-def test_a_hop_has_a_rate_unless_its_counter_began_anew(row):
+def test_a_hop_has_a_rate_unless_its_counter_was_reset(row):
     now_s = time.time()
     for at_s, counts in ((now_s - 2, [100, 90]), (now_s, [300, 5])):
         ingest_server_samples(
