@@ -100,8 +100,12 @@ class _Zstd:
 
 
 def _lz4() -> _Decompressor:
-    import lz4.frame
-
+    try:
+        import lz4.frame
+    except ImportError:
+        raise InvalidInputError(
+            "file", "is compressed with lz4, whose Python package is not installed; decompress it with lz4 -d"
+        ) from None
     decompressor: _Decompressor = lz4.frame.LZ4FrameDecompressor()
     return decompressor
 

@@ -6,6 +6,7 @@ import io
 import lzma
 import random
 import struct
+import sys
 import tarfile
 import zipfile
 
@@ -17,7 +18,7 @@ from hypothesis import strategies as st
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.captures import open_capture
-from nfvportal.common.inputs.compression import DamagedStreamError
+from nfvportal.common.inputs.compression import DamagedStreamError, open_expanded
 from tests.support.examples import examples
 
 COMPRESSORS = {
@@ -138,3 +139,10 @@ def test_other_formats_are_named_with_a_remedy(name, remedy, data):
 def test_any_capture_is_read_unchanged_from_a_pipe(parts, count, compress, step_bytes):
     parts = [PCAP_HEADER, *(part * (count if compress is not bytes else 1) for part in parts)]
     assert open_capture(Pipe(b"".join(map(compress, parts)), step_bytes)).read() == b"".join(parts)
+
+
+def test_without_the_lz4_package_the_error_says_what_to_do(monkeypatch):
+    packed = lz4.frame.compress(b"capture")
+    monkeypatch.setitem(sys.modules, "lz4.frame", None)
+    with pytest.raises(InvalidInputError, match="decompress it with lz4 -d"):
+        open_expanded(io.BytesIO(packed), 100)
