@@ -24,6 +24,7 @@ from apps.mptcp.engine.packets.sflow import SflowDecoder
 from nfvportal.agent.role import RoleContext
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.confinement import Confinement
+from nfvportal.datapath.linux.socket_buffers import set_receive_buffer
 
 DATAGRAM_BYTES_MAX: Final = 16_384
 BURST: Final = 256
@@ -32,7 +33,7 @@ SENDERS_KNOWN: Final = 4096
 # TABLE: why a datagram is dropped.
 NOT_ALLOWED, OVER_RATE, TOO_LONG = "not_allowed", "over_rate", "too_long"
 _RECEIVE_BYTES: Final = 8 << 20
-_SO_RXQ_OVFL, _SO_RCVBUFFORCE = 40, 33
+_SO_RXQ_OVFL: Final = 40
 
 
 @dataclass(slots=True)
@@ -110,10 +111,7 @@ def open_listener(address: str, port: int, *, is_sflow: bool) -> _Listener:
     try:
         if family == socket.AF_INET6:
             opened.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
-        try:
-            opened.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _RECEIVE_BYTES)
-        except PermissionError:
-            opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _RECEIVE_BYTES)
+        set_receive_buffer(opened, _RECEIVE_BYTES)
         opened.setsockopt(socket.SOL_SOCKET, _SO_RXQ_OVFL, 1)
         opened.bind((address, port))
     except OSError:

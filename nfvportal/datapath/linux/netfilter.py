@@ -22,6 +22,7 @@ from nfvportal.datapath.linux.netlink import (
     pack_attribute,
     pack_message,
 )
+from nfvportal.datapath.linux.socket_buffers import set_receive_buffer
 
 NETLINK_NETFILTER, NETLINK_NO_ENOBUFS, NESTED = 12, 5, 0x8000
 BATCH_BEGIN, BATCH_END, SUBSYSTEM_NFTABLES = 16, 17, 10
@@ -34,7 +35,6 @@ DELETE_CONNECTION, CONNECTION_MARK, CONNECTION_MARK_MASK = 0x102, 8, 21
 FAMILY_OF: Final = {4: socket.AF_INET, 6: socket.AF_INET6}
 HEADERS_BYTES: Final = 120
 BUFFER_BYTES: Final = 1 << 22
-_SO_RCVBUFFORCE: Final = 33
 _HEADER: Final = struct.Struct("!BxH")
 
 
@@ -66,9 +66,7 @@ def log_socket(group: int) -> socket.socket:
     )
     try:
         opened.setsockopt(SOL_NETLINK, NETLINK_NO_ENOBUFS, 1)
-        for option in (socket.SO_RCVBUF, _SO_RCVBUFFORCE):
-            with contextlib.suppress(PermissionError):
-                opened.setsockopt(socket.SOL_SOCKET, option, BUFFER_BYTES)
+        set_receive_buffer(opened, BUFFER_BYTES)
         _request(opened, pack_message(LOG_CONFIG, NLM_ACK, _HEADER.pack(0, group) + settings))
     except OSError:
         opened.close()

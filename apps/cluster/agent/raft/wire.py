@@ -21,6 +21,8 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import Final, NamedTuple
 
+from nfvportal.datapath.linux.socket_buffers import set_receive_buffer
+
 MAGIC: Final = 0x4E52
 VERSION: Final = 1
 PART_BYTES: Final = 1200
@@ -74,7 +76,7 @@ class Wire:
         self.socket = socket.socket(
             socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
         )
-        self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER_BYTES)
+        set_receive_buffer(self.socket, BUFFER_BYTES)
         self.socket.bind(address_of(name))
         self._key = key
         self.start = start

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from apps.wan.formats.tools import MAX_CAPTURE_BYTES, Capture
 from nfvportal.datapath.linux.confinement import credentials
+from nfvportal.datapath.linux.socket_buffers import set_receive_buffer
 
 ETH_P_ALL, IPV4, IPV6, ARP = 0x0003, 0x0800, 0x86DD, 0x0806
 SOL_PACKET, PACKET_STATISTICS = 263, 6
@@ -80,7 +81,7 @@ def main() -> None:
     """Capture, and write the result to standard output."""
     asked = Capture(**json.loads(sys.argv[1]))
     with socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM) as opened:
-        opened.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, MAX_CAPTURE_BYTES)
+        set_receive_buffer(opened, MAX_CAPTURE_BYTES)
         opened.bind((asked.interface, ETH_P_ALL))
         credentials.drop(credentials.user_for("wan.capture"), ())
         counts, file = capture(opened, asked)
