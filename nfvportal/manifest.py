@@ -289,6 +289,26 @@ MANIFEST = AppManifest(
             description="The last attempt to deliver a notification to a recipient failed. "
             "Check the error in the delivery log, correct the address and send a test.",
         ),
+        "notices.recipient_unusable": AlarmKind(
+            "Recipient unusable",
+            "warning",
+            0,
+            0,
+            "/config/objects/recipients/{recipient}/",
+            flaps=0,
+            description="A stored recipient gets no notifications, usually because the key that encrypted its "
+            "address is lost. The other recipients get theirs. Enter the address again.",
+        ),
+        "notices.window_ignored": AlarmKind(
+            "Maintenance window ignored",
+            "warning",
+            0,
+            0,
+            "/alarms/silences/",
+            flaps=0,
+            description="A stored maintenance window suppresses nothing, usually because the server does not know "
+            "its time zone. Correct or delete it.",
+        ),
         "netbox.import_failed": AlarmKind(
             "NetBox import failed",
             "warning",
@@ -424,6 +444,7 @@ MANIFEST = AppManifest(
             "send notifications, and retry those that failed",
             when="nfvportal.portal.notices.tasks:sweep_work",
         ),
+        Periodic("notices.check", 60, "notices", "check that stored windows and recipients can be used"),
         Periodic("alarms.retention", 3600, "telemetry", "delete old closed alarms"),
         Periodic(
             "jobs.sweep",

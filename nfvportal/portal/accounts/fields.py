@@ -1,23 +1,49 @@
 """Columns of the database that only the portal can read."""
 
 import json
-from typing import Any
+from typing import Any, ClassVar
 
+from django.core.exceptions import ImproperlyConfigured
 from django.core.serializers.json import DjangoJSONEncoder
 from django.db import models
 
 from nfvportal.portal.accounts.sealing import seal, unseal
 
 
+class LostSecret(str):
+    """A secret that no key decrypts. It reads as empty, and is stored again as it was: the key may come back."""
+
+    __slots__ = ("sealed",)
+    sealed: str
+    ADVICE: ClassVar[str] = "cannot be decrypted with any key of FIELD_KEYS; enter it again"
+
+
 class SealedJSONField(models.TextField):  # type: ignore[type-arg]  # its value is any JSON, not text
-    """JSON that is sealed at rest. The database can neither search nor compare it."""
+    """JSON that is sealed at rest. The database can neither search nor compare it.
+
+    Args:
+        is_entered: it holds a text that a user can enter again, so its row loads with a ``LostSecret``.
+    """
 
     _pyi_private_set_type: Any  # tells django-stubs that any value may be assigned
 
+    def __init__(self, *args: Any, is_entered: bool = False, **options: Any) -> None:
+        super().__init__(*args, **options)
+        self._is_entered = is_entered
+
     def from_db_value(self, value: str | None, expression: object, connection: object) -> Any:
         """Return what was stored."""
-        return None if value is None else json.loads(unseal(value))
+        try:
+            return None if value is None else json.loads(unseal(value))
+        except ImproperlyConfigured:
+            if not self._is_entered:
+                raise
+        lost = LostSecret()
+        lost.sealed = str(value)
+        return lost
 
     def get_prep_value(self, value: Any) -> str | None:
         """Return the sealed text."""
+        if isinstance(value, LostSecret):
+            return value.sealed
         return None if value is None else seal(json.dumps(value, cls=DjangoJSONEncoder))

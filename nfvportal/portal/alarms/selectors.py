@@ -106,7 +106,7 @@ def _page(pattern: str, row: Alarm) -> str:
     things = dict(part.split(":", 1) for part in row.key.split("/") if ":" in part)
     try:
         return pattern.format_map({**things, **row.data})
-    except KeyError:  # an alarm of no such thing
+    except (LookupError, TypeError, ValueError):  # an alarm of no such thing, or an app's faulty pattern
         return ""
 
 

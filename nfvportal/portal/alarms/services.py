@@ -1,5 +1,6 @@
 """Writes of alarms: apps report causes, people take alarms, a sweep lets time pass."""
 
+import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -24,6 +25,7 @@ from nfvportal.portal.base.bulk_sql import rows_update
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.events.services import events_publish
 
+logger = logging.getLogger(__name__)
 KEEP: Final = timedelta(days=90)
 KEEP_COUNT: Final = 10_000
 STEPS_KEPT: Final = 50
@@ -54,7 +56,7 @@ class AlarmReport:
         return {
             "subject": self.subject[:200],
             "words": self.words[:MAX_MESSAGE_LENGTH],
-            "causes": list(self.causes),
+            "causes": [str(each) for each in self.causes],
         }
 
 
@@ -315,10 +317,15 @@ def _step(writes: _Writes, row: Alarm, what: str, at: datetime, by: str = "") ->
 def _memory(row: Alarm) -> Memory:
     if not row.memory:
         return Memory()
-    course = row.memory["course"]
-    ended_s = inf if course["ended_s"] is None else course["ended_s"]
-    known = Course(**{**course, "begins_s": tuple(course["begins_s"]), "ended_s": ended_s})
-    return Memory(known, tuple((at_s, lasts) for at_s, lasts in row.memory["messages"]))
+    try:
+        course = row.memory["course"]
+        ended_s = inf if course["ended_s"] is None else float(course["ended_s"])
+        known = Course(**{**course, "begins_s": tuple(map(float, course["begins_s"])), "ended_s": ended_s})
+        return Memory(known, tuple((float(at_s), lasts) for at_s, lasts in row.memory["messages"]))
+    except (KeyError, TypeError, ValueError):  # all alarms are swept together, so this one must not fail
+        logger.exception("the past of alarm %d is unreadable, so only its last state counts", row.pk)
+        since = row.began_at if row.lasts and row.began_at else row.changed_at
+        return Memory(messages=((since.timestamp(), row.lasts),))
 
 
 def _memory_as_json(memory: Memory) -> dict[str, Any]:

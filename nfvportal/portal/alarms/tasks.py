@@ -19,9 +19,10 @@ def sweep() -> int:
     with try_lock(SWEEP_LOCK) as is_mine:
         if not is_mine:
             return 0
-        count = alarms_sweep()
-        incidents_sweep()
-        return count
+        try:
+            return alarms_sweep()
+        finally:  # alarms without a delay are open already, and need their incidents in any case
+            incidents_sweep()
 
 
 def sweep_work(now: Expression) -> Work:

@@ -17,5 +17,5 @@ def failure_message(error: Exception) -> str:
         raise error
     if isinstance(error, InvalidInputError | StateConflictError | NotProvidedError | PermissionDenied):
         return str(error)[:400]
-    logger.error("the action of an automation rule raised an error", exc_info=error)
+    logger.error("an automation rule raised an error", exc_info=error)
     return f"Internal error ({type(error).__name__}); see the worker log."

@@ -30,10 +30,14 @@ def event_process(event: Event) -> None:
     """Undo the runs that wait for this event, then run the rules that it triggers, in order of name."""
     undos_trigger(event)
     rules = Rule.objects.filter(is_enabled=True, event=event.type)
-    for pk in rules.values_list("pk", flat=True):
-        with transaction.atomic():
-            if rule := rules.select_for_update(no_key=True).filter(pk=pk).first():
-                _apply(rule, event)
+    for pk, name in rules.values_list("pk", "name"):
+        try:
+            with transaction.atomic():
+                if rule := rules.select_for_update(no_key=True).filter(pk=pk).first():
+                    _apply(rule, event)
+        except Exception as error:  # a stored rule that cannot be evaluated must not stop the others
+            words = f"The rule was skipped for an event: {failure_message(error)}"
+            alarm_report(kind=ALARM, key=f"automation_rule:{pk}", subject=name, words=words)
 
 
 def _apply(rule: Rule, event: Event) -> None:

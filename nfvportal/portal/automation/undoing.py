@@ -44,7 +44,7 @@ def undos_trigger(event: Event) -> None:
         # Wait for workers that are about to commit such a run.
         list(Rule.objects.filter(undo_event=event.type).select_for_update(no_key=True))
     waiting = Match.objects.filter(undo_event=event.type, event_id__lt=event.pk)
-    due = [match.pk for match in waiting if _is_in_group(event, match)]
+    due = [match.pk for match in waiting if _is_undone_by(event, match)]
     if waiting.filter(pk__in=due).update(undo_at=timezone.now()):
         undos_run()
 
@@ -76,6 +76,15 @@ def _undo(match: Match) -> None:
     else:
         alarm_clear(kind=ALARM, key=key)
     match.save(update_fields=["undo_at", "undo_event", "undo_failures", "detail"])
+
+
+def _is_undone_by(event: Event, match: Match) -> bool:
+    try:
+        return _is_in_group(event, match)
+    except Exception as error:  # one stored match must not stop the other undos, or the rules
+        words = f"The undo was skipped for an event: {failure_message(error)}"
+        alarm_report(kind=ALARM, key=f"automation_match:{match.pk}", subject=match.rule_name, words=words)
+        return False
 
 
 def _is_in_group(event: Event, match: Match) -> bool:

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from pkgutil import resolve_name
 from typing import Any
 
-from django.db import IntegrityError, transaction
+from django.db import DatabaseError, IntegrityError, transaction
 from django.db.models import F, Func, Q, Value
 from django.utils import timezone
 
@@ -86,8 +86,18 @@ def _tasks_for(event_type: str) -> list[str]:
     reactions = registry().reactions.get(event_type, ())
     tasks = list(dict.fromkeys(BULK if task in registry().bulk_reactions else task for task in reactions))
     if event_type in registry().events:  # not the devices' frequent state reports
-        tasks += [task for task, wants in registry().subscriptions.items() if resolve_name(wants)(event_type)]
+        tasks += [task for task, wants in registry().subscriptions.items() if _is_wanted(wants, event_type)]
     return tasks
+
+
+def _is_wanted(function: str, event_type: str) -> bool:
+    try:
+        return bool(resolve_name(function)(event_type))
+    except DatabaseError:
+        raise
+    except Exception:  # an app's bug must not keep the event from being stored
+        logger.exception("%s failed, so its task gets the event %s", function, event_type)
+        return True
 
 
 def events_sweep() -> int:

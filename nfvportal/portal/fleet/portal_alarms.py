@@ -44,8 +44,13 @@ def _update(kind: str, key: str, subject: str, words: str) -> None:
 
 
 def _disk_problem() -> str:
-    for folder in (each for each in FOLDERS if each.exists()):
-        disk = shutil.disk_usage(folder)
+    for folder in FOLDERS:
+        try:
+            disk = shutil.disk_usage(folder)
+        except FileNotFoundError:
+            continue
+        except OSError as error:
+            return f"The disk that holds {folder} cannot be checked: {error.strerror}."
         usable = disk.used + disk.free  # as df counts: without the blocks reserved for root
         if disk.free < FREE_MIN * usable:
             return (

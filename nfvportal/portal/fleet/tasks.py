@@ -25,9 +25,10 @@ DEVICES_PER_RUN = 200
 @shared_task(name="inventory.sweep_offline")
 def sweep_offline() -> int:
     """Mark devices offline that fell silent without a goodbye, and update the alarms of devices."""
-    count = devices_sweep()
-    device_alarms_sweep()
-    return count
+    try:
+        return devices_sweep()
+    finally:
+        device_alarms_sweep()
 
 
 @shared_task(name="inventory.check_standbys")

@@ -17,15 +17,17 @@ Row = TypeVar("Row")
 Result = TypeVar("Result")
 
 
-def for_each(rows: Iterable[Row], do: Callable[[Row], Result], *, task: str) -> list[Result]:
+def for_each(
+    rows: Iterable[Row], do: Callable[[Row], Result], *, task: str, name: Callable[[Row], str] = str
+) -> list[Result]:
     """Do something for each row; return what came of those that did not fail.
 
     A failure is logged with its row and counted; an alarm tells of them until a later run serves all.
 
     Args:
-        rows: shown to people by their ``str``.
         do: keeps its own transaction, so that a row is served wholly or not at all.
         task: what runs, by its name in the schedule.
+        name: what people call a row.
     """
     results: list[Result] = []
     faults: list[str] = []
@@ -34,8 +36,8 @@ def for_each(rows: Iterable[Row], do: Callable[[Row], Result], *, task: str) -> 
             results.append(do(row))
         except Exception as error:
             FAILED.labels(task).inc()
-            logger.warning("%s failed for %s", task, row, exc_info=True)
-            faults.append(f"{row}: {error or type(error).__name__}"[:150])
+            logger.warning("%s failed for %s", task, name(row), exc_info=True)
+            faults.append(f"{name(row)}: {str(error) or type(error).__name__}"[:150])
     key = f"task:{task}"
     if faults:
         more = f" and {len(faults) - SHOWN} more" if len(faults) > SHOWN else ""

@@ -25,6 +25,7 @@ from django.utils import timezone
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.alarms.models import Alarm, Incident
 from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.jobs.each import for_each
 from nfvportal.portal.notices.models import Notice, Recipient, Severity, Silence, What, is_among
 from nfvportal.portal.notices.words import Places, felt_by, moment, sentence_of, severity_of, text_of
 
@@ -60,8 +61,6 @@ def notices_write() -> int:
         recipients = Recipient.objects.select_for_update().filter(is_active=True).order_by("id")
         sites = {row: set(row.sites.values_list("pk", flat=True)) for row in recipients}
         incidents = list(Incident.objects.filter(Q(closed_at=None) | Q(closed_at__gt=now - LOOKED_BACK)))
-        if not (sites and incidents):
-            return 0
         ongoing = [incident for incident in incidents if incident.closed_at is None]
         alarms = defaultdict[int | None, list[Alarm]](list)
         for alarm in (
@@ -73,8 +72,8 @@ def notices_write() -> int:
         # In their order, so that the newest stays.
         told = Notice.objects.filter(incident__in=incidents).order_by("id")
         last = {(notice.recipient_id, notice.incident_id): notice for notice in told}
-        written = []
-        for recipient, incident in product(sites, incidents):
+
+        def decide(recipient: Recipient, incident: Incident) -> Notice | None:
             heard = [
                 alarm
                 for alarm in alarms[incident.pk]
@@ -85,8 +84,16 @@ def notices_write() -> int:
             takers = {alarm.taken_by for alarm in alarms[incident.pk] if alarm.taken_by}
             situation = Situation(incident, heard, takers, places)
             known = last.get((recipient.pk, incident.pk))
-            if what := what_to_tell(recipient, situation, known, now):
-                written.append(_notice(recipient, situation, known, what, now))
+            what = what_to_tell(recipient, situation, known, now)
+            return what and _notice(recipient, situation, known, what, now)
+
+        decided = for_each(
+            product(sites, incidents),
+            lambda pair: decide(*pair),
+            task="notices.sweep",
+            name=lambda pair: f"{pair[0]}, incident {pair[1].pk}",
+        )
+        written = [notice for notice in decided if notice is not None]
         Notice.objects.bulk_create(written)
     return len(written)
 

@@ -5,7 +5,7 @@ from copy import copy
 from datetime import datetime
 from functools import cached_property
 from typing import Any
-from zoneinfo import available_timezones
+from zoneinfo import ZoneInfoNotFoundError, available_timezones
 
 from django.core.exceptions import ValidationError
 from django.core.validators import MaxValueValidator
@@ -15,7 +15,7 @@ from django.utils import timezone
 
 from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
-from nfvportal.portal.accounts.fields import SealedJSONField
+from nfvportal.portal.accounts.fields import LostSecret, SealedJSONField
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.alarms.models import Alarm, Incident
 from nfvportal.portal.inventory.models import Site
@@ -33,6 +33,12 @@ def validate_kinds(value: Any) -> None:
         name in known or _is_of_disabled_app(name) for name in map(str, value)
     ):
         raise ValidationError(f"must be one of {', '.join(sorted(known))}")
+
+
+def _kinds_problem(stored: Any) -> str:
+    """Unlike new input, a stored list may name kinds that no longer exist."""
+    is_list = isinstance(stored, list) and all(isinstance(each, str) for each in stored)
+    return "" if is_list else "its alarm kinds are not a list of names"
 
 
 def _is_of_disabled_app(kind: str) -> bool:
@@ -64,10 +70,10 @@ class Recipient(models.Model):
     """
 
     name = models.CharField(max_length=64, unique=True, help_text="A person, team or channel.")
-    address = SealedJSONField(editable=False)
+    address = SealedJSONField(editable=False, is_entered=True)
     service = models.CharField(max_length=100, editable=False)
     address_shown = models.CharField("destination", max_length=300, editable=False)
-    secret = SealedJSONField(editable=False, default="")
+    secret = SealedJSONField(editable=False, default="", is_entered=True)
     severity = models.CharField(max_length=16, choices=Severity.choices, default=Severity.WARNING)
     kinds = models.JSONField(default=list, blank=True, validators=[validate_kinds], help_text=KINDS_HELP)
     sites = models.ManyToManyField(
@@ -96,6 +102,12 @@ class Recipient(models.Model):
         """Take a form's empty field for all kinds."""
         self.kinds = self.kinds or []
 
+    @property
+    def problem(self) -> str:
+        """Why nothing can be sent to it, whatever the network does; empty if it can."""
+        lost = (name for name in ("address", "secret") if isinstance(getattr(self, name), LostSecret))
+        return next((f"its {name} {LostSecret.ADVICE}" for name in lost), "") or _kinds_problem(self.kinds)
+
 
 class SilenceManager(models.Manager["Silence"]):
     """Finds windows by time."""
@@ -105,9 +117,11 @@ class SilenceManager(models.Manager["Silence"]):
         return self.select_related("site").filter(models.Q(ends_at__gt=now) | ~models.Q(repeats=""))
 
     def during(self, start: datetime, end: datetime) -> list["Silence"]:
-        """Return a copy of a window, with its times, for each occurrence in a period."""
+        """Return a copy of a window, with its times, for each occurrence in a period. One with a problem has none."""
         found = []
         for row in self.planned(start).filter(starts_at__lte=end):
+            if row.problem:
+                continue
             for times in occurrences(row.starts_at, row.ends_at, row.repeats, row.time_zone, start, end):
                 found.append(each := copy(row))
                 each.starts_at, each.ends_at = times
@@ -184,8 +198,24 @@ class Silence(models.Model):
         return f"tag {self.tag}" if self.tag else str(self.site or "all sites")
 
     @property
+    def problem(self) -> str:
+        """Why it is ignored; empty if it is not. A server may lack a time zone that another one has stored."""
+        if self.repeats and self.repeats not in PERIODS:
+            return f"it cannot repeat {self.repeats}"
+        try:
+            if self.repeats:
+                recurrence_text(self.starts_at, self.repeats, self.time_zone)
+        except (ZoneInfoNotFoundError, ValueError, OSError):
+            return f"this server does not know the time zone {self.time_zone}"
+        except OverflowError:
+            return "its start is out of range"
+        return _kinds_problem(self.kinds)
+
+    @property
     def recurrence(self) -> str:
-        """When it recurs; empty if it does not."""
+        """When it recurs; empty if it does not, or cannot."""
+        if self.problem:
+            return ""
         return self.repeats and recurrence_text(self.starts_at, self.repeats, self.time_zone)
 
     @cached_property
@@ -199,7 +229,8 @@ class Silence(models.Model):
     @property
     def kind_names(self) -> list[str]:
         """Return what people call its kinds of alarms; an app's name stands for all of the app."""
-        return [KINDS[kind].title if kind in KINDS else kind for kind in self.kinds]
+        kinds = [] if _kinds_problem(self.kinds) else self.kinds
+        return [KINDS[kind].title if kind in KINDS else kind for kind in kinds]
 
     def covers(self, alarm: Alarm) -> bool:
         """Whether an alarm is silent, if the silence is now."""

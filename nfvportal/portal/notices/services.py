@@ -1,6 +1,7 @@
 """Writes of notices: who is told, when nobody is, and what is sent."""
 
 import json
+import logging
 import subprocess
 import sys
 from collections.abc import Iterable
@@ -16,6 +17,7 @@ from django.utils import timezone
 from nfvportal.celery import app
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import sites_of
+from nfvportal.portal.accounts.fields import LostSecret
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
@@ -24,6 +26,7 @@ from nfvportal.portal.notices.addresses import origin_of
 from nfvportal.portal.notices.models import Notice, Recipient, Silence, What
 from nfvportal.portal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
 
+logger = logging.getLogger(__name__)
 WEBHOOK: Final = "signed webhook"
 SECRET_LENGTH_MIN: Final = 16
 APPRISE_WITHIN_S: Final = 30
@@ -49,6 +52,8 @@ def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
         InvalidInputError: of the field ``address`` or ``secret``.
     """
     if not address:
+        if isinstance(recipient.address, LostSecret):
+            raise InvalidInputError("address", LostSecret.ADVICE)
         if not recipient.address:
             raise InvalidInputError(
                 "address", "is required, e.g. mailto://USER:PASSWORD@mail.example.net?to=noc@example.net"
@@ -73,7 +78,7 @@ def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
         raise InvalidInputError(
             "address", f"is neither an Apprise URL nor a webhook URL: {known['error'][:200]}"
         )
-    recipient.address, recipient.secret = address, secret or recipient.secret
+    recipient.address, recipient.secret = address, secret or recipient.secret or ""  # not a lost one
 
 
 @recorded("recipient")
@@ -163,7 +168,11 @@ def notice_send(pk: int) -> bool:
     if not Notice.objects.filter(pk=pk, retry_at__lte=now).update(retry_at=now + CLAIM):
         return False
     notice = Notice.objects.select_related("recipient", "incident").get(pk=pk)
-    error = _deliver(notice)
+    try:
+        error = notice.recipient.problem or _deliver(notice)
+    except Exception as bug:  # else it would be tried for ever without an alarm, and block the later ones
+        logger.exception("sending notification %d failed", pk)
+        error = f"internal error ({type(bug).__name__}); see the worker log"
     rows = Notice.objects.filter(pk=pk)
     if not error:
         rows.update(sent_at=timezone.now(), retry_at=None, error="")

@@ -9,6 +9,7 @@ from nfvportal.plugins.queues import SENDING_THREADS
 from nfvportal.portal.alarms.models import Alarm, Incident
 from nfvportal.portal.base.bulk_sql import try_lock
 from nfvportal.portal.base.work import Work
+from nfvportal.portal.notices.checks import stored_rows_check
 from nfvportal.portal.notices.decisions import LOOKED_BACK, notices_write
 from nfvportal.portal.notices.models import Notice, Recipient
 from nfvportal.portal.notices.services import notice_send, notices_dispatch
@@ -24,8 +25,17 @@ def sweep() -> int:
     with try_lock(SWEEP_LOCK) as is_mine:
         if not is_mine:
             return 0
-        notices_write()
-        return notices_dispatch()
+        try:
+            notices_write()
+        finally:  # what waits already is sent in any case
+            count = notices_dispatch()
+        return count
+
+
+@shared_task(name="notices.check")
+def check() -> None:
+    """Raise an alarm for each stored window or recipient that cannot be used."""
+    stored_rows_check()
 
 
 def sweep_work(now: Expression) -> Work:

@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.fields import LostSecret
 from nfvportal.sdk.tls import client_context
 
 PAGE_SIZE: Final = 1000  # NetBox lowers it to its MAX_PAGE_SIZE
@@ -69,6 +70,8 @@ def authorization(token: str) -> str:
     Raises:
         InvalidInputError: of the field ``token``.
     """
+    if isinstance(token, LostSecret):
+        raise InvalidInputError("token", LostSecret.ADVICE)
     words = token.split()
     if len(words) == 2 and words[0].lower() in ("token", "bearer"):
         del words[0]
