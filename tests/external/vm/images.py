@@ -243,8 +243,20 @@ def _run_on_disk(image: Image, script: str, folder: Path) -> None:
     shutil.rmtree(root)
 
 
-def _download_packages(release: Release, system: Path, folder: Path) -> None:
-    """Make a repository of ``OFFERED`` and of those dependencies that the image lacks."""
+def package_of(image: Image, name: str) -> Path:
+    """Return a Debian package that needs no others. Adding it to ``OFFERED`` would rebuild every disk."""
+    folder = cached(
+        f"{image.release.name}-{name}",
+        image.system.name,
+        lambda to: _download_packages(image.release, image.system, to, (name,)),
+    )
+    return next(folder.glob(f"{name}_*.deb"))
+
+
+def _download_packages(
+    release: Release, system: Path, folder: Path, names: tuple[str, ...] = OFFERED
+) -> None:
+    """Make a repository of these packages and of those dependencies that the image lacks."""
     state = folder / "apt"
     for name in ("apt/lists/partial", "partial"):
         (folder / name).mkdir(parents=True)
@@ -261,7 +273,7 @@ def _download_packages(release: Release, system: Path, folder: Path) -> None:
     }
     apt = ["apt-get", "-q", *(f"-o{key}={value}" for key, value in options.items())]
     run(*apt, "update", "--error-on=any")
-    run(*apt, "install", "-y", "--download-only", "--no-install-recommends", *OFFERED)
+    run(*apt, "install", "-y", "--download-only", "--no-install-recommends", *names)
     shutil.rmtree(state)
     (folder / "Packages").write_text(run("apt-ftparchive", "packages", ".", cwd=folder))
 
