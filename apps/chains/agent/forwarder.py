@@ -1,4 +1,6 @@
-"""The process that moves packets on a device: ``python -m apps.chains.agent.forwarder KIND NAME FD LISTENER TABLES``.
+"""The process that moves packets on a device.
+
+    python -m apps.chains.agent.forwarder KIND NAME FD LISTENER TABLES FOLDER
 
 The role in the agent tells it what to do and hears what happened, see ``shared/control``:
 
@@ -18,8 +20,10 @@ import socket
 import sys
 import time
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any, BinaryIO, Final
 
+from apps.chains.agent.classifier.attachment.lease_keeper import LeaseKeeper
 from apps.chains.agent.classifier.loop import ClassifierLoop
 from apps.chains.agent.hosts.confining import confine
 from apps.chains.agent.server.forwarding import ServerForwarding
@@ -54,19 +58,31 @@ class Forwarder:
         name: this device in operator tables.
         control, listener: connected to the role, and for the next agent.
         tables: see ``saved_tables``.
+        folder: the role's state folder.
     """
 
     def __init__(
-        self, kind: str, name: str, control: socket.socket, listener: socket.socket, tables: BinaryIO
+        self,
+        kind: str,
+        name: str,
+        control: socket.socket,
+        listener: socket.socket,
+        tables: BinaryIO,
+        folder: Path,
     ) -> None:
         self._tables = tables
+        self._lease_keeper = LeaseKeeper(folder) if kind == "classifier" else None
+        # From the end of one agent until the next one sends a spec, which shows that it renews the lease.
+        self._is_alone = False
         self._poller, self._device = Poller(), Device(name)
         self._plane = PLANES[kind](PlaneContext(self._device, self._poller, self._emit, self._take_stray))
         self._fabric: PacketSocket | None = None
         self._neighbours = Neighbours()
         self._applied: dict[str, Any] | None = None
         self._is_running = True
-        self._control = Control(control, listener, self._poller, self._take_message, self._on_connect)
+        self._control = Control(
+            control, listener, self._poller, self._take_message, self._on_connect, self._on_leave
+        )
         self._tell = self._control.tell
         self._rehearsal: int | None = None
 
@@ -98,6 +114,14 @@ class Forwarder:
     def _on_connect(self) -> None:
         self._tell({"state": self._state()})
 
+    def _on_leave(self) -> None:
+        self._is_alone = True
+        self._keep_lease()
+
+    def _keep_lease(self) -> None:
+        if self._lease_keeper and self._is_alone and self._applied is not None:
+            self._lease_keeper.renew()
+
     def _take_stray(self, frame: bytes) -> None:
         if is_bundle(frame):
             if self._neighbours.hear(frame, time.monotonic()):
@@ -113,6 +137,7 @@ class Forwarder:
 
     def _take_message(self, message: dict[str, Any]) -> None:
         error: list[str] | None = None
+        self._is_alone = False
         try:
             if message["is_rehearsal"]:
                 self._plane.rehearse(message["spec"])
@@ -176,6 +201,7 @@ class Forwarder:
         self._plane.use_neighbours(sizes, self._neighbours.with_version(PROTOCOL_VERSION))
 
     def _report(self) -> None:
+        self._keep_lease()
         self._follow_fabric()
         self._greet()
         if self._fabric is not None:
@@ -199,14 +225,14 @@ class Forwarder:
 
 def main() -> None:
     """Serve until the role goes away."""
-    kind, name, control, listener, tables = sys.argv[1:]
+    kind, name, control, listener, tables, folder = sys.argv[1:]
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     wait_precisely()
     wait_until_ready("apps.chains.agent.fast.warming")
     load_all()
     release_startup_memory()
     sockets = socket.socket(fileno=int(control)), socket.socket(fileno=int(listener))
-    forwarder = Forwarder(kind, name, *sockets, os.fdopen(int(tables), "a+b", buffering=0))
+    forwarder = Forwarder(kind, name, *sockets, os.fdopen(int(tables), "a+b", buffering=0), Path(folder))
     signal.signal(signal.SIGTERM, forwarder.stop)
     gc.freeze()
     # Traffic can keep this loop busy, and commands must still run. ``match_tunnel_priority`` is the one exception.

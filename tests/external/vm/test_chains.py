@@ -2,15 +2,39 @@
 
 import pytest
 
-from tests.external.vm.branch import OTHER_PORT, Branch, new_branch, seen_as
+from tests.external.vm.branch import GATEWAY, OTHER_PORT, Branch, new_branch, seen_as
 from tests.external.vm.machine import Machine
 from tests.external.vm.network import HOST, HQ_HOST
 from tests.external.vm.site_chain import site_chain
-from tests.external.vm.traffic import download
+from tests.external.vm.traffic import Download, download
 from tests.external.vm.waiting import wait_for, wait_for_value
 
+MAIN_PID = "systemctl show -P MainPID nfvportal-agent"
 
-def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
+
+def check_survives(branch: Branch, moving: Download, command: str):
+    """The next agent adopts the same processes, and the download goes on."""
+
+    def is_adopted() -> bool:
+        moving.read()
+        pid = gateway.run(MAIN_PID).strip()
+        log = gateway.run(f"journalctl -q _PID={pid}") if pid != agent else ""
+        return all(f"role chains.{role} applied" in log for role in ("classifier", "server"))
+
+    def forwarders() -> str:
+        return gateway.run("pgrep -f 'chains.agent.forwarde[r]'")
+
+    gateway = branch.gateway
+    agent, before = gateway.run(MAIN_PID).strip(), forwarders()
+    gateway.run(command)
+    assert seen_as(branch.network.host, HQ_HOST, OTHER_PORT) == ""
+    wait_for(is_adopted, f"the agent is back after {command}")
+    assert forwarders() == before, gateway.run("journalctl -n 80")
+    moving.read(12_000_000)  # more than the sockets' buffers hold
+    branch.admin.wait_applied(GATEWAY)
+
+
+def test_a_chain_filters_offloads_a_flow_and_outlives_its_agent(branch: Branch):
     def offloaded_packets() -> int:
         moving.read(1_000_000)
         newest = admin.browser.get_json("/api/v1/chains/chains/site/latency/")["newest"]
@@ -22,6 +46,8 @@ def test_a_chain_filters_and_offloads_a_flow(branch: Branch):
         wait_for_value(lambda: seen_as(host, HQ_HOST), HOST, "the open port answers")
         with download(branch.network) as moving:
             wait_for(lambda: offloaded_packets() > 200, "the kernel forwards the download")
+            check_survives(branch, moving, "systemctl restart nfvportal-agent")
+            check_survives(branch, moving, f"kill -9 $({MAIN_PID})")
         assert seen_as(host, HQ_HOST, OTHER_PORT) == ""
     wait_for_value(
         lambda: seen_as(host, HQ_HOST, OTHER_PORT), HOST, "the denied port answers without the chain"

@@ -14,7 +14,7 @@ from apps.chains.agent.classifier.attachment.link_state import LinkPropagation
 from apps.chains.agent.classifier.attachment.spec import Attachment, parse_attachment, with_routed_ports
 from apps.chains.agent.classifier.connections import open_connections
 from apps.chains.agent.classifier.offload.leftovers import remove_leftovers
-from apps.chains.agent.shared.forwarder_role import LINGER_S, PlaneRole
+from apps.chains.agent.shared.forwarder_role import PlaneRole
 from apps.chains.engine.plane.compile import CLASSIFIER
 from nfvportal.agent.ports import ports_of
 from nfvportal.agent.role import RoleContext, end_task
@@ -33,8 +33,7 @@ class Classifier(PlaneRole):
     """The role; see nfvportal.agent.role.LastingRole. Packets move to an active epoch when the one before is empty.
 
     If the spec describes an attachment point, the role also keeps the kernel in line with it, see ``attachment``, and
-    its state has the key ``attachment``. Its forwarder ends with an agent that is killed, because the bypass then
-    opens.
+    its state has the key ``attachment``.
     """
 
     def __init__(self, context: RoleContext) -> None:
@@ -173,8 +172,9 @@ class Classifier(PlaneRole):
         await self._tasks_end()
         self._propagation_end()
         await super().detach(is_certain=is_certain)
-        self._kernel.lease_until_s = time.monotonic() + LINGER_S if self._process else 0.0
-        await self._lease_write()
+        if not (self._process or self._outdated):
+            self._kernel.lease_until_s = 0.0
+            await self._lease_write()
 
     async def close(self) -> None:
         """End the forwarder. The kernel's rules stay: they now block traffic, or bypass the chain."""

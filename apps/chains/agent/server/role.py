@@ -38,8 +38,6 @@ TRIAL_PAUSE_S, TRIAL_PAUSE_MAX_S = 120.0, 86_400.0
 class Server(PlaneRole):
     """The role; see nfvportal.agent.role.Role. Packets are moved by a process of its own."""
 
-    outlives_crash = True
-
     def __init__(self, context: RoleContext) -> None:
         super().__init__("server", context.device, context)
         self._trials: asyncio.Task[None] | None = None

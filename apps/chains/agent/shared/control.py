@@ -15,7 +15,7 @@ EVENTS_KEPT: Final = 1000
 
 
 class Control:
-    """Calls ``on_message`` for each message, and ``on_connect`` when another agent has connected.
+    """Calls ``on_message`` for each message, ``on_leave`` when the agent has gone, and ``on_connect`` for the next.
 
     Attributes:
         linger_s: how long to wait for that one.
@@ -28,6 +28,7 @@ class Control:
         poller: Poller,
         on_message: Callable[[dict[str, Any]], None],
         on_connect: Callable[[], None],
+        on_leave: Callable[[], None],
     ) -> None:
         self.linger_s, self._until_s = 0.0, math.inf
         self._listener, self._poller, self._on_message, self._on_connect = (
@@ -36,6 +37,7 @@ class Control:
             on_message,
             on_connect,
         )
+        self._on_leave = on_leave
         self._events: deque[dict[str, Any]] = deque(maxlen=EVENTS_KEPT)
         self._connection: socket.socket | None = None
         self._use(connection)
@@ -79,6 +81,7 @@ class Control:
             self._connection.close()
             self._connection, self._until_s = None, time.monotonic() + self.linger_s
             self._poller.watch(self._listener.fileno(), self._accept)
+            self._on_leave()
             return
         *lines, self._buffer = (self._buffer + data).split(b"\n")
         for message in map(json.loads, lines):

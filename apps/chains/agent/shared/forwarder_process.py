@@ -24,8 +24,12 @@ from nfvportal.datapath.plane.sources import child_environment, source_digest
 logger = logging.getLogger(__name__)
 MODULE: Final = "apps.chains.agent.forwarder"
 END_WITHIN_S: Final = 5.0
+# A forwarder waits this long for its agent to return.
+LINGER_S: Final = 30.0
 LINE_MAX: Final = 1 << 24
 SOCKET, NOTE, TABLES = "forwarder.sock", "forwarder.json", "tables"
+# The socket of a forwarder that the next agent is not to find yet.
+_NEW_SOCKET: Final = "successor.sock"
 
 
 def _code() -> str:
@@ -44,35 +48,48 @@ class ForwarderProcess:
         writer: asyncio.StreamWriter,
         *,
         is_outdated: bool = False,
+        folder: Path | None = None,
     ) -> None:
+        self._folder = folder  # until it is published
         self.pid, self._process = process.pid, process
         self._is_ended = False
         self.is_outdated, self._reader, self._writer = is_outdated, reader, writer
 
     @classmethod
     async def start(cls, kind: str, name: str, folder: Path) -> Self:
-        """Start a forwarder. Raises ``OSError``."""
+        """Start a forwarder, which ends with this agent until ``publish``. Raises ``OSError``."""
         ours, theirs = socket.socketpair()
         reader, writer = await asyncio.open_connection(sock=ours, limit=LINE_MAX)
         with (
             theirs,
             socket.socket(socket.AF_UNIX) as listener,
-            socket_address(folder / SOCKET) as path,
+            socket_address(folder / _NEW_SOCKET) as path,
             os.fdopen(os.open(folder / TABLES, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600), "rb") as tables,
         ):
-            (folder / SOCKET).unlink(missing_ok=True)
+            (folder / _NEW_SOCKET).unlink(missing_ok=True)
             listener.bind(path)
-            (folder / SOCKET).chmod(0o600)
+            (folder / _NEW_SOCKET).chmod(0o600)
             listener.listen()
             passed = [each.fileno() for each in (theirs, listener, tables)]
-            command = (sys.executable, "-m", MODULE, kind, name, *map(str, passed))
+            command = (sys.executable, "-m", MODULE, kind, name, *map(str, passed), str(folder))
             child = DetachedProcess.start(
                 kind, command, own_session=False, pass_fds=passed, env=child_environment()
             )
-        (folder / NOTE).unlink(missing_ok=True)
-        with contextlib.suppress(OSError):  # a full disk only keeps the next agent from finding it
-            replace_json(folder / NOTE, {"pid": child.pid, "code": _code()})
-        return cls(child, reader, writer)
+        return cls(child, reader, writer, folder=folder)
+
+    async def publish(self) -> None:
+        """Let it outlive this agent, however that ends, as the one forwarder that the next agent finds."""
+        folder, self._folder = self._folder, None
+        if folder is None:
+            return
+        try:
+            (folder / NOTE).unlink(missing_ok=True)
+            (folder / _NEW_SOCKET).replace(folder / SOCKET)
+            replace_json(folder / NOTE, {"pid": self.pid, "code": _code()})
+        except OSError as error:  # unfound, it would work in parallel with the next one
+            logger.warning("the forwarder will end with the agent: %s", error)
+            return
+        await self.send({"linger_s": LINGER_S})
 
     @classmethod
     async def find(cls, folder: Path) -> Self | None:
@@ -98,9 +115,8 @@ class ForwarderProcess:
             self._writer.write(json.dumps(message).encode() + b"\n")
             await self._writer.drain()
 
-    async def detach(self, linger_s: float) -> None:
-        """Close the connection. The forwarder waits for another agent for this long."""
-        self._writer.write(json.dumps({"linger_s": linger_s}).encode() + b"\n")
+    async def detach(self) -> None:
+        """Close the connection."""
         self._writer.close()
         with contextlib.suppress(ConnectionError, TimeoutError):
             async with asyncio.timeout(END_WITHIN_S):

@@ -1,7 +1,8 @@
 """What the roles of chains share: each keeps a forwarder, tells it what to do, and passes on what it says.
 
-A forwarder keeps working while its agent restarts, and the next agent adopts it. After an update, the old one works
-until a new one has started its programs; that then takes over its tables.
+A forwarder keeps working when its agent restarts or crashes, and the next agent adopts it. After an update, the old
+one works until a new one has started its programs; that then takes over its tables. Until then, only the old one
+outlives the agent.
 """
 
 import asyncio
@@ -21,10 +22,9 @@ logger = logging.getLogger(__name__)
 APPLY_WITHIN_S: Final = 20.0
 # On a machine's first start it makes its loops.
 START_WITHIN_S: Final = 180.0
-RESUME_WITHIN_S: Final = 3.0
+# A forwarder that takes longer is ended, and the agent's own start keeps a slow machine busy.
+RESUME_WITHIN_S: Final = 10.0
 RESTART_PAUSE_S = GROUP_STOP_S = 0.5
-# A forwarder waits this long for its agent to return.
-LINGER_S: Final = 30.0
 
 
 class PlaneRole:
@@ -35,9 +35,6 @@ class PlaneRole:
         name: this device in operator tables.
         context: of the role.
     """
-
-    # Whether the forwarder also waits for an agent that was killed.
-    outlives_crash = False
 
     def __init__(self, kind: str, name: str, context: RoleContext) -> None:
         self.state: dict[str, Any] = {}
@@ -113,6 +110,8 @@ class PlaneRole:
             if error := await self._ask(spec, is_rehearsal=True):
                 raise InvalidInputError(error[0], error[1])
             await self._end_outdated()
+            if self._process:
+                await self._process.publish()
         async with asyncio.timeout(APPLY_WITHIN_S):
             error = await self._ask(spec)
         if error is not None:
@@ -138,11 +137,15 @@ class PlaneRole:
         """Leave the forwarder running for the next agent."""
         await end_task(self._keeper)
         self._keeper = None
-        # The next agent would find only the newer of two.
-        if self._process and self.state.get("epochs") and not self._outdated:
-            await self._process.detach(LINGER_S)
+        working = self._process
+        if self._outdated:
+            working, reading = self._outdated
+            await end_task(reading)
+            await self._end_process()
+        if working and self.state.get("epochs"):
+            await working.detach()
             # The signal that stops the agent may have gone to its whole process group.
-            if is_certain or not await self._process.ends_within(GROUP_STOP_S):
+            if is_certain or not await working.ends_within(GROUP_STOP_S):
                 return
         await self._end_forwarder()
 
@@ -205,7 +208,8 @@ class PlaneRole:
         process = self._process = self._process or await ForwarderProcess.start(
             self._kind, self._name, self._context.state_dir
         )
-        await process.send({"linger_s": LINGER_S if self.outlives_crash else 0.0})
+        if not self._outdated:
+            await process.publish()
         again = asyncio.create_task(self._apply_again()) if self._spec is not None else None
         try:
             while (message := await process.receive()) is not None:

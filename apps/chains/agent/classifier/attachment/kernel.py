@@ -13,6 +13,7 @@ from typing import Any, Final
 from apps.chains.agent.classifier.attachment import rules, veths
 from apps.chains.agent.classifier.attachment.checks import interfaces_check
 from apps.chains.agent.classifier.attachment.egress_filters import EgressFilters
+from apps.chains.agent.classifier.attachment.lease_keeper import renewal_store
 from apps.chains.agent.classifier.attachment.programs import reported, run
 from apps.chains.agent.classifier.attachment.public_addresses import public_addresses_ensure
 from apps.chains.agent.classifier.attachment.spec import Attachment
@@ -93,6 +94,7 @@ class AttachmentKernel:
                 self.is_bypass_armed = False
                 raise
         self.is_bypass_armed = attachment.fails_open
+        self._renewal_ensure(attachment)
         self._guard_ensure(attachment)
         for name in attachment.promiscuous:
             if not links[name].is_promiscuous:
@@ -130,6 +132,7 @@ class AttachmentKernel:
 
     def prune(self, attachment: Attachment | None) -> None:
         """Remove what earlier attachment points needed and this one does not; with ``None``, everything."""
+        self._renewal_ensure(attachment)
         self._guard_ensure(attachment)
         if attachment is None:
             self.idle_set(is_wanted=False)
@@ -169,6 +172,10 @@ class AttachmentKernel:
         """Keep the bypass off until ``lease_until_s``."""
         with self._leasing:
             run("nft", "-f", "-", text=self._lease(attachment))
+
+    def _renewal_ensure(self, attachment: Attachment | None) -> None:
+        commands = rules.lease_of(attachment, LEASE_S) if attachment and attachment.fails_open else ""
+        renewal_store(self._path.parent, commands)
 
     def _guard_ensure(self, attachment: Attachment | None) -> None:
         is_guarded = attachment is not None and attachment.is_guarded

@@ -1,7 +1,8 @@
 """The nftables rules of an attachment point, as text.
 
-Fail-open depends on a *lease*: set elements with a timeout, which the agent renews whenever the forwarder reports. The
-kernel lets them expire on its own, so the bypass needs no process to be alive. Needs Linux 5.17 for the egress hook.
+Fail-open depends on a *lease*: set elements with a timeout, which the agent renews whenever the forwarder reports, and
+``lease_keeper`` while there is no agent. The kernel lets them expire on its own, so the bypass needs no process to be
+alive. Needs Linux 5.17 for the egress hook.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence

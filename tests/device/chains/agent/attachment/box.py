@@ -129,6 +129,19 @@ class Box:
                     return int(pid)
         raise AssertionError("no forwarder runs")
 
+    def processes(self) -> dict[int, str]:
+        """Return the command lines of the forwarders and their helpers, also of those that outlive an agent."""
+        found = {}
+        for path in Path("/proc").glob("[0-9]*/cmdline"):
+            with contextlib.suppress(OSError):
+                if f"{self._directory}/chains." in (command := path.read_text(errors="replace")):
+                    found[int(path.parent.name)] = command.replace("\0", " ")
+        return found
+
+    def classifiers(self) -> list[int]:
+        """Return the processes of the classifier's forwarders."""
+        return [pid for pid, command in self.processes().items() if "forwarder classifier" in command]
+
     def priorities(self) -> dict[str, set[tuple[int, int]]]:
         """Return policy and niceness of the threads of the agent and its descendants, by module or program."""
         assert self.agent is not None

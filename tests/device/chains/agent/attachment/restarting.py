@@ -28,6 +28,11 @@ def guarded_chain():
 def restart(box, number):
     """Return once both roles work again, with the process of each NF."""
     box.stop(number, keeps_forwarders=True)
+    return come_back(box)
+
+
+def come_back(box):
+    """Start the agent, and return as ``restart`` does."""
     known = len(box.events("chains.server.state"))
     box.start()
     states = wait_until(lambda: box.events("chains.server.state")[known:], "the server is back")

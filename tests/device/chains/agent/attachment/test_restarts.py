@@ -1,5 +1,6 @@
 """Connections, programs and flow records outlive the agent."""
 
+import os
 import signal
 import socket
 import subprocess
@@ -9,6 +10,10 @@ from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Copy, Nf, Parallel
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
+from nfvportal.agent import uninstall as uninstalling
+from nfvportal.agent.service import Service
+from nfvportal.datapath.linux.detached import socket_address
+from nfvportal.datapath.linux.nftables import nft
 from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.chains.agent.attachment.box import (
     CLIENT,
@@ -20,8 +25,8 @@ from tests.device.chains.agent.attachment.box import (
     UPLINK,
     running_box,
 )
-from tests.device.chains.agent.attachment.restarting import RULES, guarded_chain, nf, restart
-from tests.device.in_namespace import in_namespace
+from tests.device.chains.agent.attachment.restarting import RULES, come_back, guarded_chain, nf, restart
+from tests.device.in_namespace import in_namespace, ip
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -39,6 +44,11 @@ def connect(box, stack):
 @needs_suricata
 @in_namespace
 def test_waiting_clients_get_their_data_after_each_kind_of_restart(tmp_path):
+    def check_traffic(text):
+        server.sendall(text.encode())
+        assert client.recv(99) == text.encode()
+        assert box.arrivals(SERVER, DENIED_PORT) == []
+
     with running_box(tmp_path, is_router=True) as box, ExitStack() as stack:
         box.deploy(guarded_chain())
         box.wait_passes()
@@ -52,11 +62,20 @@ def test_waiting_clients_get_their_data_after_each_kind_of_restart(tmp_path):
         }.items():
             if how == "update":
                 box.outdate_forwarders()
-            before, pids = pids, restart(box, number)
-            assert (pids == before) == (how in ("restart", "crash")), how
-            server.sendall(how.encode())
-            assert client.recv(99) == how.encode()
-            assert box.arrivals(SERVER, DENIED_PORT) == []
+            before, classifiers = pids, box.classifiers()
+            box.stop(number, keeps_forwarders=True)
+            if how != "stop":
+                check_traffic("without an agent")
+                connect(box, stack)
+            if how == "update":  # the new agent crashes while both versions of the forwarders run
+                box.start(waits=False)
+                wait_until(lambda: len(box.classifiers()) == 2, "a successor starts")
+                box.stop(signal.SIGKILL, keeps_forwarders=True)
+                check_traffic("without the new agent")
+            pids = come_back(box)
+            is_adopted = how in ("restart", "crash")
+            assert [pids == before, box.classifiers() == classifiers] == [is_adopted] * 2, how
+            check_traffic(how)
         assert box.events("chains.nf_restarted") == box.events("chains.forwarder_restarted") == []
 
 
@@ -75,23 +94,72 @@ def test_a_parallel_chain_works_after_a_crash_that_its_server_has_outlived(tmp_p
             for _ in range(5000):  # the merge sees more ids than the last step can use up
                 sender.sendto(b"", (SERVER, DENIED_PORT))
         box.wait_passes()
+        box.agent.send_signal(signal.SIGSTOP)
+        os.kill(box.forwarder_pid(), signal.SIGKILL)
         restart(box, signal.SIGKILL)
         assert any(box.arrivals(SERVER) for _ in range(200))
 
 
 @in_namespace
-def test_a_restart_does_not_open_the_bypass_but_a_stop_does(tmp_path):
+def test_a_restart_or_crash_does_not_open_the_bypass_but_a_stop_or_a_hung_forwarder_does(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(Chain("edge", (nf("firewall", rules=RULES),), 1000))
         box.want(box.stored_spec() | {"on_failure": "open"})
         box.wait_for(is_bypass_armed=True, is_bypassing=False)
-        box.stop(signal.SIGTERM, keeps_forwarders=True)
-        box.wait_passes()
-        assert box.arrivals(SERVER, DENIED_PORT) == []
-        box.start()
-        box.wait_for(is_bypass_armed=True, is_bypassing=False)
+        (forwarder,) = box.classifiers()
+        for number in (signal.SIGTERM, signal.SIGKILL):
+            box.stop(number, keeps_forwarders=True)
+            box.wait_passes()
+            assert not any(box.arrivals(SERVER, DENIED_PORT) for _ in range(20))  # outlasts a lease
+            if number == signal.SIGKILL:
+                os.kill(forwarder, signal.SIGSTOP)
+                box.wait_passes(SERVER, DENIED_PORT)
+                os.kill(forwarder, signal.SIGCONT)
+                wait_until(lambda: not box.arrivals(SERVER, DENIED_PORT), "the chain is back")
+            box.start()
+            box.wait_for(is_bypass_armed=True, is_bypassing=False)
+        assert box.classifiers() == [forwarder]
         box.stop(signal.SIGINT, keeps_forwarders=True)
         box.wait_passes(SERVER, DENIED_PORT)
+
+
+@in_namespace
+def test_nothing_is_orphaned_after_a_crash(tmp_path, monkeypatch):
+    def crash():
+        box.deploy(Chain("edge", (nf("firewall", rules=RULES),), 1000))
+        box.stop(signal.SIGKILL, keeps_forwarders=True)
+        box.wait_passes()
+        assert box.classifiers()
+
+    def wait_ended():
+        wait_until(lambda: not box.processes(), "all processes have ended")
+
+    monkeypatch.setattr(uninstalling, "_kernel_cache_delete", lambda: None)
+    service = Service(tmp_path, tmp_path)
+    service.state_dir.mkdir()
+    service.archive.touch()
+    with running_box(service.state_dir, is_router=True) as box:
+        crash()
+        # The agent never returns. This shortens the forwarders' wait for it.
+        for path in service.state_dir.glob("*/forwarder.sock"):
+            with socket_address(path) as address, socket.socket(socket.AF_UNIX) as link:
+                link.connect(address)
+                link.sendall(b'{"linger_s": 0.1}\n')
+        wait_ended()
+        assert box.arrivals(SERVER) == box.arrivals(SERVER, DENIED_PORT) == []
+
+        crash()
+        for role in ("chains.classifier", "chains.server"):
+            box.want(None, role)
+        box.start(waits=False)
+        box.wait_withdrawn()
+        wait_ended()
+
+        crash()
+        uninstalling.uninstall(service, deletes_data=False)
+        assert box.classifiers() == []
+        wait_ended()
+        assert (nft("list ruleset"), "nfvc" in ip("link")) == ("", False)
 
 
 @in_namespace
