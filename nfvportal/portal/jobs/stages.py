@@ -1,9 +1,9 @@
 """Staged rollouts: one site first, then a few at a time, each watched before the next."""
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from django import forms
 
@@ -15,6 +15,13 @@ STAGE_SIZE: Final = 5
 STAGE_SIZE_MAX: Final = 100
 PAUSE_MAX_S: Final = 3600
 POLL_S: Final = 0.5
+
+
+class Trouble(NamedTuple):
+    """Something that is wrong at a site. One that is not certain may pass while the site settles."""
+
+    text: str
+    is_certain: bool
 
 
 def stages_of(items: Sequence[T], size: int) -> list[Sequence[T]]:
@@ -45,6 +52,38 @@ def watch(job: JobHandle, seconds: float, until: Callable[[], bool] = lambda: Fa
         job.checkpoint()
         time.sleep(POLL_S)
     return is_met
+
+
+def watch_health(
+    job: JobHandle,
+    troubles: Callable[[], Mapping[str, Trouble]],
+    known: Collection[str],
+    pause_s: float,
+    settle_s: float,
+) -> None:
+    """Let a stage settle, watch it for ``pause_s``, and let it settle again.
+
+    Raises:
+        InvalidInputError: a trouble whose key is not ``known`` is certain, or has not passed within ``settle_s``.
+    """
+
+    def new_troubles(*, is_final: bool = False) -> list[Trouble]:
+        found = [each for key, each in troubles().items() if key not in known]
+        if worse := next((each for each in found if each.is_certain or is_final), None):
+            raise InvalidInputError("", worse.text)
+        return found
+
+    def settle() -> None:
+        if not watch(job, settle_s, lambda: not new_troubles()):
+            new_troubles(is_final=True)
+
+    def stop_if_worse() -> bool:
+        new_troubles()
+        return False
+
+    settle()
+    watch(job, pause_s, stop_if_worse)
+    settle()
 
 
 def stage_size_field() -> forms.IntegerField:

@@ -85,7 +85,7 @@ class Administrator(Operator):
 
     def update_agent(self, device: str) -> None:
         """Choose **Update agents**, and check that the device then runs the portal's agent."""
-        assert self.run_job("inventory/devices/update-agents") == {"updated": 1}, self.row(
+        assert self.run_job("inventory/devices/update-agents", {"pause_s": 0}) == {"updated": 1}, self.row(
             "inventory/devices", device
         )
         current = hashlib.sha256(self.browser.request("GET", "/join/agent.zip")[2]).hexdigest()

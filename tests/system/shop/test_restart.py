@@ -45,7 +45,7 @@ def test_a_proxied_transfer_and_a_ping_continue(bed, operator):
         start()
         wait_proxying()
         operator.wait_applied("b2-gw")
-        assert operator.run_job("inventory/devices/update-agents") == {"updated": 1}
+        assert operator.run_job("inventory/devices/update-agents", {"pause_s": 0}) == {"updated": 1}
         wait_proxying()
         bed.stop_agent("hq-gw")()
         wait_proxying()

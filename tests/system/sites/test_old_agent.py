@@ -134,7 +134,7 @@ def test_a_proxied_transfer_and_a_chain_survive_an_update_and_its_rollback(bed, 
         deploy_firewall(operator)
         with ExitStack() as traffic:
             transfers = [begin_transfer("0.11.0")]
-            assert operator.run_job("inventory/devices/update-agents") == {"updated": 1}
+            assert operator.run_job("inventory/devices/update-agents", {"pause_s": 0}) == {"updated": 1}
             transfers.append(begin_transfer(__version__))
             bed.stop_agent(GATEWAY)
             archive.write_bytes(previous)  # as the agent's unit does

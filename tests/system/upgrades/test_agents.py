@@ -90,7 +90,7 @@ def without_sensor():
 @pytest.mark.parametrize("release", WITH_BACKUPS)
 async def test_an_old_agent_enrols_works_and_updates_itself(source, upgraded, tmp_path):
     def update():
-        job = Job.objects.create(kind="inventory.update_agents", params={})
+        job = Job.objects.create(kind="inventory.update_agents", params={"pause_s": 0})
         run_job(str(job.pk))
         job.refresh_from_db()
         return job

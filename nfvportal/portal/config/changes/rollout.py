@@ -5,36 +5,28 @@ stages that are saved, and what was already wrong at each site. A stage commits 
 continue after a crash. No lock is held while it watches.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
-from typing import Any, Final, NamedTuple
+from functools import partial
+from typing import Any, Final
 
 from django.contrib.auth.models import User
 from django.db import transaction
-from django.db.models import Q
 from django.utils import timezone
 
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.config.changes.edits import edits_apply
 from nfvportal.portal.config.changes.forms import problem_text
 from nfvportal.portal.config.models import ChangeSet
 from nfvportal.portal.config.outcome import ConfigError
 from nfvportal.portal.config.section import Edit
-from nfvportal.portal.inventory.answers import AnswerWord, answers_of
-from nfvportal.portal.inventory.models import Device, DeviceMark, DeviceStatus, Site
+from nfvportal.portal.fleet.site_troubles import lasting_troubles, site_troubles
+from nfvportal.portal.inventory.models import DeviceStatus, Site
 from nfvportal.portal.jobs.runner import JobHandle
 from nfvportal.portal.jobs.services import job_start
-from nfvportal.portal.jobs.stages import stage_of, stages_of, watch
+from nfvportal.portal.jobs.stages import stage_of, stages_of, watch_health
 
 SETTLE_S: Final = 120
-
-
-class Trouble(NamedTuple):
-    """Something that is wrong at a site. One that is not certain may pass within ``SETTLE_S``."""
-
-    text: str
-    is_certain: bool
 
 
 @transaction.atomic
@@ -69,11 +61,13 @@ def rollout_run(job: JobHandle) -> dict[str, Any]:
         ):
             if number > plan["saved"]:
                 with transaction.atomic():
-                    plan["known"] += [key for key in site_troubles(sites) if not key.startswith("waiting")]
+                    plan["known"] += lasting_troubles(site_troubles(sites))
                     _save(job, row, [Edit(**edit) for _, edits in stage for edit in edits])
                     plan["saved"] = number
                     row.save(update_fields=["plan"])
-            _watch(job, reached, set(plan["known"]))
+            watch_health(
+                job, partial(site_troubles, reached), set(plan["known"]), job.params["pause_s"], SETTLE_S
+            )
     checked = Site.objects.filter(pk__in=reached, devices__status=DeviceStatus.ONLINE).distinct().count()
     note = (
         f"; {len(reached) - checked} without a connected agent were not checked"
@@ -97,49 +91,3 @@ def _save(job: JobHandle, row: ChangeSet, edits: Sequence[Edit]) -> None:
         edits_apply(edits, user, change_set=row, waits=True)
     except ConfigError as error:
         raise InvalidInputError("", problem_text(error.problems[0])) from error
-
-
-def _watch(job: JobHandle, sites: Collection[int], known: Collection[str]) -> None:
-    def new_troubles(*, is_final: bool = False) -> list[Trouble]:
-        found = [each for key, each in site_troubles(sites).items() if key not in known]
-        if worse := next((each for each in found if each.is_certain or is_final), None):
-            raise InvalidInputError("", worse.text)
-        return found
-
-    def settle() -> None:
-        if not watch(job, SETTLE_S, lambda: not new_troubles()):
-            new_troubles(is_final=True)
-
-    def stop_if_worse() -> bool:
-        new_troubles()
-        return False
-
-    settle()
-    watch(job, job.params["pause_s"], stop_if_worse)
-    settle()
-
-
-def site_troubles(sites: Collection[int]) -> dict[str, Trouble]:
-    """Return what is wrong at some sites, each by a key that stays while it lasts."""
-    devices = dict(Device.objects.filter(site__in=sites).values_list("pk", "name"))
-    marked = DeviceMark.objects.filter(device_id__in=devices).values_list("device_id", flat=True)
-    waiting, found = {devices[pk] for pk in marked}, {}
-    for answer in answers_of(devices):
-        name = answer.device
-        if answer.word == AnswerWord.WAITING:
-            waiting.add(name)
-        elif answer.word == AnswerWord.SILENT:
-            if answer.since:
-                found[f"offline {name}"] = Trouble(f"{name} has gone offline.", False)
-        elif not answer.is_applied:
-            verb = "rolled the change back" if answer.is_rolled_back else "cannot apply the change"
-            found[f"failed {name} {answer.reason}"] = Trouble(f"{name} {verb}: {answer.reason}", True)
-    found |= {f"waiting {name}": Trouble(f"{name} has not applied the change.", False) for name in waiting}
-    for alarm in Alarm.objects.filter(Q(lasts=True) | Q(opened_at__isnull=False, closed_at=None)).defer(
-        "memory", "history"
-    ):
-        if alarm.device_id in devices or not alarm.felt_at.isdisjoint(sites):
-            found[f"alarm {alarm.pk}"] = Trouble(
-                f"New alarm for {alarm.subject}: {alarm.words}", alarm.is_open
-            )
-    return found

@@ -46,6 +46,7 @@ from nfvportal.portal.inventory.models import (
     Site,
 )
 from nfvportal.portal.inventory.site_removal import site_removal_plan, site_remove
+from nfvportal.portal.jobs import stages
 from nfvportal.portal.jobs.api.serializers import JobSerializer
 from nfvportal.portal.jobs.services import job_start
 from nfvportal.portal.web.rest.entity_tags import check_match, entity_tag
@@ -64,6 +65,23 @@ class EnrolmentRequestSerializer(StrictSerializer):
 
     replace = serializers.BooleanField(
         default=False, help_text="Also revoke and replace commands that are still valid."
+    )
+
+
+class AgentUpdateSerializer(StrictSerializer):
+    """The stages of an agent update."""
+
+    stage_size = serializers.IntegerField(
+        min_value=1,
+        max_value=stages.STAGE_SIZE_MAX,
+        required=False,
+        help_text="Devices per stage after the first. Default: a tenth of the outdated agents, from 5 to 100.",
+    )
+    pause_s = serializers.IntegerField(
+        min_value=0,
+        max_value=stages.PAUSE_MAX_S,
+        required=False,
+        help_text="How long to watch each stage once its devices work. Default: 60.",
     )
 
 
@@ -175,12 +193,14 @@ class DeviceViewSet(InventoryViewSet):
         commands = enrolment_commands(portal=portal_url(request), **asked.validated_data, actor=request.user)
         return Response(JoinLineSerializer(commands, many=True).data)
 
-    @extend_schema(request=None, responses={202: OpenApiResponse(JobSerializer)})
+    @extend_schema(request=AgentUpdateSerializer, responses={202: OpenApiResponse(JobSerializer)})
     @action(detail=False, methods=["post"], url_path="update-agents")
     def update_agents(self, request: Request) -> Response:
-        """Start a job that updates all enrolled agents: one first, then the others if it reconnects."""
+        """Start a job that updates all enrolled agents in stages, and stops when a site gets worse."""
         assert isinstance(request.user, User)
-        job = job_start(kind="inventory.update_agents", params={}, user=request.user)
+        asked = AgentUpdateSerializer(data=request.data)
+        asked.is_valid(raise_exception=True)
+        job = job_start(kind="inventory.update_agents", params=asked.validated_data, user=request.user)
         return accepted(job.id, JobSerializer(job).data)
 
     @extend_schema(responses=AnswerSerializer(many=True), filters=False)

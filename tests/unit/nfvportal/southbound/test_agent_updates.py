@@ -12,14 +12,12 @@ from pathlib import Path
 import pytest
 
 from nfvportal.agent import updates
-from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.fleet import update_job
 from nfvportal.portal.fleet.agent_archive import agent_archive, agent_sha256
 from nfvportal.portal.fleet.update_job import outdated_agents
 from nfvportal.portal.inventory.models import Device, DeviceStatus, Site
 from nfvportal.portal.inventory.services import device_token_rotate
 from nfvportal.portal.jobs.models import Job, JobState
-from nfvportal.portal.jobs.runner import JobHandle, run_job
+from nfvportal.portal.jobs.runner import run_job
 from tests.support.waiting import wait_until
 from tests.support.web import eventually, in_database, web_serve
 from tests.unit.nfvportal.southbound.enrolled_agent import joined_agent, other_version
@@ -34,7 +32,7 @@ async def test_agents_are_updated_by_a_job(tmp_path: Path) -> None:
         (tmp_path / "agent.zip").write_bytes(other_version())
 
     def update() -> Job:
-        job = Job.objects.create(kind="inventory.update_agents", params={})
+        job = Job.objects.create(kind="inventory.update_agents", params={"pause_s": 0})
         run_job(str(job.pk))
         job.refresh_from_db()
         return job
@@ -49,27 +47,6 @@ async def test_agents_are_updated_by_a_job(tmp_path: Path) -> None:
             assert (device.status, device.capabilities["archive"]) == (DeviceStatus.ONLINE, agent_sha256())
             assert not await in_database(lambda: outdated_agents().exists())
             await eventually(lambda: not (tmp_path / "agent.previous").exists())
-
-
-@pytest.mark.django_db
-def test_one_device_that_cannot_update_does_not_keep_the_others_from_it(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    site, old = Site.objects.create(name="lyon"), {"archive": "old"}
-    for name in ("a-broken", "b", "c", "d", "e"):
-        Device.objects.create(name=name, site=site, kind="gateway", status="online", capabilities=old)
-
-    def agent_take(pk: int, _: str, sha256: str) -> None:
-        Device.objects.filter(pk=pk).exclude(name="a-broken").update(capabilities={"archive": sha256})
-
-    monkeypatch.setattr(update_job, "agent_tell", agent_take)
-    monkeypatch.setattr(update_job, "LOOK_EVERY_S", 0.0)
-    monkeypatch.setattr(update_job, "BACK_WITHIN_S", 0.0)
-    job = JobHandle(Job.objects.create(kind="inventory.update_agents", state=JobState.RUNNING))
-    for _ in range(30):  # an operator who tries again
-        with pytest.raises(InvalidInputError, match="a-broken"):
-            update_job.run(job)
-    assert [device.name for device in outdated_agents()] == ["a-broken"]
 
 
 LOOP = """

@@ -108,7 +108,7 @@ async def test_a_pinned_agent_is_updated_once_the_signature_is_added(tmp_path, s
     (tmp_path / "token").write_text(token)
 
     def update():
-        job = Job.objects.create(kind="inventory.update_agents", params={})
+        job = Job.objects.create(kind="inventory.update_agents", params={"pause_s": 0})
         run_job(str(job.pk))
         return Job.objects.get(pk=job.pk)
 
