@@ -265,7 +265,7 @@ def test_a_rollback_to_an_agent_without_the_guard_works_and_an_update_brings_it_
     life.wait_working()
     assert "nfvportal_guard" not in gateway.run("nft list tables")
     with closed_throughout(life):
-        life.admin.call("inventory/devices/update-agents", {"pause_s": 0})
+        life.admin.call("inventory/devices/update-agents", pause_s=0)
         wait_for(lambda: "nfvportal_guard_internet" in gateway.run("nft list tables"), "the guard is back")
 
 
