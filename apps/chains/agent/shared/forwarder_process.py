@@ -35,7 +35,7 @@ _NEW_SOCKET: Final = "successor.sock"
 def _code() -> str:
     """Return what identifies the code of a new forwarder."""
     source = Path(__file__).parents[1] / "forwarder.py"
-    return f"{sys.executable} {running_sha256() or source_digest(str(source))}"
+    return f"{sys.executable} {sys.version} {running_sha256() or source_digest(str(source))}"
 
 
 class ForwarderProcess:
