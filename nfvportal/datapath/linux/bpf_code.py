@@ -5,6 +5,7 @@ Calls lose registers 0 to 5 and keep 6 to 9; 10 is the end of 512 bytes of stack
 Source: Linux Documentation/bpf/standardization/instruction-set.rst.
 """
 
+import platform
 from typing import Final
 
 from nfvportal.datapath.linux.bpf import Instruction
@@ -30,6 +31,8 @@ IF_EQUAL, IF_ANY_BIT, IF_UNLIKE, IF_UNLIKE_32, IF_LESS = 0x15, 0x45, 0x55, 0x56,
 IF_ABOVE_THAT, IF_UNLIKE_THAT, IF_LESS_THAT, IF_AT_MOST_THAT = 0x2D, 0x5D, 0xAD, 0xBD
 IF_ABOVE, IF_AT_MOST, IF_EQUAL_THAT = 0x25, 0xB5, 0x1D
 _JUMP, _CALL, _EXIT, _LOAD_ADDRESS, _MAP, _MAP_VALUE, _OWN_FUNCTION = 0x05, 0x85, 0x95, 0x18, 1, 2, 1
+_STACK, _LAST_WORD = 10, -512
+_REORDERS_LOADS: Final = platform.machine() != "x86_64"
 
 
 class Code:
@@ -43,6 +46,16 @@ class Code:
     def do(self, code: int, target: int, source: int = 0, offset: int = 0, value: int = 0) -> None:
         """Add an instruction; ``value`` is taken as 32 bits."""
         self._rows.append((code, target, source, offset, (value & 0xFFFFFFFF ^ 1 << 31) - (1 << 31)))
+
+    def load_shared(self, target: int, base: int, offset: int = 0, size: int = LOAD_64) -> None:
+        """Load a number that another CPU writes, before all later loads. This may overwrite the stack's last word.
+
+        x86-64 keeps loads in order. Elsewhere an exchange is the barrier: BPF has no load-acquire before Linux 6.15.
+        """
+        self.do(size, target, base, offset)
+        if _REORDERS_LOADS:
+            self.do(STORE_64, _STACK, target, _LAST_WORD)
+            self.do(EXCHANGE, _STACK, target, _LAST_WORD, IS_EXCHANGE)
 
     def set_64(self, target: int, value: int) -> None:
         """Set a register to a number of 64 bits."""

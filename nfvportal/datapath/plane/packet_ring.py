@@ -6,12 +6,14 @@ next; we read it where it is and give it back. What finds all blocks in our hand
 Layout: TPACKET_V3 of Linux' packet(7) (struct tpacket_block_desc, struct tpacket3_hdr of linux/if_packet.h).
 """
 
+import ctypes
 import mmap
 import socket
 import struct
 from dataclasses import dataclass
 from typing import Final
 
+from nfvportal.datapath.plane.ordering import barrier, publish
 from nfvportal.datapath.plane.packet_filter import attach
 
 BLOCK_BYTES: Final = 1 << 16
@@ -22,7 +24,7 @@ _RX_RING, _VERSION, _TPACKET_V3 = 5, 10, 2
 _TO_KERNEL, _TO_US = 0, 1
 _REQUEST = struct.Struct("=7I")
 _BLOCK = struct.Struct("=8xIII")  # status, number of packets, offset of the first
-_STATUS = struct.Struct("=I")
+_STATUS_AT: Final = 8
 _NEWEST_AT = struct.Struct("=40xII")  # seconds, nanoseconds
 _PACKET = struct.Struct("=I8xI8xH")  # offset of the next, bytes kept, where they start
 
@@ -88,6 +90,7 @@ class PacketRing:
             at = (self._oldest + self._held) % self.block_count * BLOCK_BYTES
             if not _BLOCK.unpack_from(self._ring, at)[0] & _TO_US:
                 break
+            barrier()  # the block's contents must not be read before its status
             self._held += 1
         return self._held
 
@@ -118,8 +121,7 @@ class PacketRing:
     def give_back(self) -> None:
         """Let the kernel fill the oldest block again."""
         assert self._held
-        at = self._oldest * BLOCK_BYTES
-        self._ring[at + 8 : at + 12] = _STATUS.pack(_TO_KERNEL)
+        publish(self._ring, self._oldest * BLOCK_BYTES + _STATUS_AT, _TO_KERNEL, ctypes.c_uint32)
         self._oldest = (self._oldest + 1) % self.block_count
         self._held -= 1
 

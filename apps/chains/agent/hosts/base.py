@@ -30,6 +30,7 @@ from apps.chains.engine.nfs.connections import TCP_US, UDP_US
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.datapath.linux.confinement import cgroup
 from nfvportal.datapath.plane.journal import undo_within
+from nfvportal.datapath.plane.ordering import barrier
 from nfvportal.datapath.plane.shared_memory import MemoryGroup, SharedMemory
 
 logger = logging.getLogger(__name__)
@@ -271,6 +272,7 @@ class Host(ABC):
         self.memory.write(at + Slot.frame, data)
         self.control.set(ticket_offset(tail) + Ticket.flags, flags)
         self.control.set(Control.tail, tail + 1)
+        barrier()
         self.memory.set(Queue.tail, tail + 1)
 
     def take_answer(self) -> bytes:

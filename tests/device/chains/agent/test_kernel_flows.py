@@ -12,6 +12,7 @@ import pytest
 from apps.chains.agent.classifier.fast.kernel_entries import FIRST_LEASE, KernelEntry
 from apps.chains.agent.classifier.offload.kernel import KernelFlows, key_of
 from apps.chains.agent.classifier.offload.segmenter import ring_takes_offloaded_udp
+from nfvportal.datapath.linux import bpf_code
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.syscalls import inside_network, new_network, open_network
 from nfvportal.datapath.plane.frame_ring import SLOT_BYTES, TO_US, RingSocket
@@ -107,8 +108,10 @@ def test_the_ring_and_the_machine_get_each_datagram_once_and_in_order(family: in
 
 
 @pytest.mark.parametrize("family", ADDRESSES, ids=["IPv4", "IPv6"])
+@pytest.mark.parametrize("has_barriers", [False, True], ids=["plain", "barriers of Arm"])
 @in_namespace
-def test_a_flow_is_rewritten_and_forwarded_only_during_its_lease(family: int) -> None:
+def test_a_flow_is_rewritten_and_forwarded_only_during_its_lease(family: int, has_barriers: bool) -> None:
+    bpf_code._REORDERS_LOADS |= has_barriers
     bed = Bed(family)
     with (
         programs(bed, is_segmenting=not ring_takes_offloaded_udp()) as kernel,

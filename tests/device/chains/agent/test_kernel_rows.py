@@ -13,6 +13,7 @@ from apps.chains.agent.hosts.stages.links import Wire
 from apps.chains.agent.hosts.stages.row import Member, Row
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
+from nfvportal.datapath.linux import bpf_code
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.descriptors import readable
 from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network, write_sysctls
@@ -110,11 +111,12 @@ def bed_of(*steps, **options):
         yield Bed(resources, steps, **options)
 
 
-@pytest.mark.parametrize("is_old_kernel", [False, True])
+@pytest.mark.parametrize("variant", ["plain", "old kernel", "barriers of Arm"])
 @in_namespace
-def test_a_packet_goes_on_once_every_branch_has_passed_it(is_old_kernel):
-    if is_old_kernel:
+def test_a_packet_goes_on_once_every_branch_has_passed_it(variant):
+    if variant == "old kernel":
         refuse_new_features()
+    bpf_code._REORDERS_LOADS |= variant == "barriers of Arm"
     with bed_of([0, 1], [2], [3], passive=[2]) as bed:
         one, two, tap, last = bed.programs
         sizes = [*range(140), 1471, 1472, 2005, 2006]

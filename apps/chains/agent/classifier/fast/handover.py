@@ -22,7 +22,7 @@ from nfvportal.datapath.plane.frame_ring import has_more
 from nfvportal.datapath.plane.headers import L3, SEEN_BYTES, read_plain, tcp_flags, write_address, write_port
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.long_frames import HEADERS_MAX
-from nfvportal.datapath.plane.memory import add64, load64, net16, store64
+from nfvportal.datapath.plane.memory import add64, load64, net16, store64, store_shared
 from nfvportal.datapath.plane.records import Record, room, word, words
 from nfvportal.datapath.plane.shared_memory import SharedMemory
 from nfvportal.datapath.plane.system_calls import memcmp, memcpy
@@ -146,7 +146,7 @@ def must_wait_for(flow: int) -> int:
     )
     if is_behind_held or load64(flow + Flow.chain_id) > load64(route + RouteRecord.last_id):
         return load64(flow + Flow.chain_id)
-    store64(load64(flow + Flow.entry) + KernelEntry.is_active, 1)
+    store_shared(load64(flow + Flow.entry) + KernelEntry.is_active, 1)  # after the action
     return 0
 
 

@@ -48,7 +48,7 @@ from nfvportal.datapath.plane.frame_ring import DONE, frame_at, frame_size, give
 from nfvportal.datapath.plane.headers import IP_BYTES, L3, SEEN_BYTES, header_bytes, read_plain
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.long_frames import mss_of, peek_long, read_long, send_long
-from nfvportal.datapath.plane.memory import add64, load8, load64, store64
+from nfvportal.datapath.plane.memory import add64, load8, load64, store64, store_shared
 from nfvportal.datapath.plane.records import Record, room, word
 from nfvportal.datapath.plane.system_calls import memcpy
 from nfvportal.datapath.plane.waiting import now_ns, ready_at, time_us, wait
@@ -346,7 +346,7 @@ def release(outbox: int, work: int, ring: int, first: int, count: int, now_us: i
 def _note_handled(table: int, side: int, until_ns: int) -> None:
     """Tell the kernel that the frames which it put into a side's ring before a time have been handled."""
     if until_ns:
-        store64(load64(table + Handover.clocks) + 8 * side, until_ns)
+        store_shared(load64(table + Handover.clocks) + 8 * side, until_ns)
 
 
 @compiled

@@ -152,10 +152,10 @@ def _punt_unless_active(code: Code, maps: Maps, side: int) -> None:
     # Before ``IS_ACTIVE``, because the classifier writes them in the opposite order.
     code.do(op.PUT_32, _STACK, offset=_CLOCK, value=side)
     _look_up(code, maps.clocks, _CLOCK)
-    code.do(op.LOAD_64, 1, 0)
+    code.load_shared(1, 0)
     code.do(op.LOAD_64, 2, _ENTRY, KernelEntry.punted_ns)
     code.jump_if(op.IF_AT_MOST_THAT, 1, "punt", 2)
-    code.do(op.LOAD_64, 1, _ENTRY, KernelEntry.is_active)
+    code.load_shared(1, _ENTRY, KernelEntry.is_active)  # before the action
     code.jump_if(op.IF_EQUAL, 1, "punt", value=0)
     code.do(op.LOAD_64, 1, _ENTRY, KernelEntry.lease)
     code.do(op.STORE_32, _STACK, 1, _CLOCK)

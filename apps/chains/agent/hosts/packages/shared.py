@@ -46,7 +46,7 @@ class SharedCounters:
         """Add to counters; those that find no free slot are ignored."""
         for name, amount in amounts.items():
             if (slot := self._slots.get(name)) is None:
-                names = self._names()
+                names = list(filter(None, self._names()))
                 slot = names.index(name) if name in names else len(names)
                 if slot == _SLOTS:
                     continue
@@ -56,8 +56,9 @@ class SharedCounters:
 
     def read(self) -> dict[str, int]:
         """Return all counters."""
-        return dict(zip(self._names(), self._values, strict=False))
+        # On Arm, a new name may be seen before the one in the slot before it.
+        return {name: value for name, value in zip(self._names(), self._values, strict=True) if name}
 
     def _names(self) -> list[str]:
         names = (self._memory.read(slot * _NAME_BYTES, _NAME_BYTES).rstrip(b"\0") for slot in range(_SLOTS))
-        return [name.decode(errors="replace") for name in names if name]
+        return [name.decode(errors="replace") for name in names]

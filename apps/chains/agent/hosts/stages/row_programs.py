@@ -278,7 +278,7 @@ def _find(code: Code, maps: Maps, step: int, place: int, missing: str) -> None:
     code.load_memory(2, maps.totals, Totals.buckets)
     code.do(op.ADD_THAT, 2, 1)
     code.do(op.STORE_64, STACK, 2, _BUCKET)
-    code.do(op.LOAD_32, _NUMBER, 2)
+    code.load_shared(_NUMBER, 2, size=op.LOAD_32)  # before ``next_number``
     code.do(op.STORE_64, STACK, _NUMBER, _HEAD)
     for attempt in range(_SLOTS_TRIED):
         code.load_memory(1, maps.totals, Totals.next_number)
@@ -286,7 +286,7 @@ def _find(code: Code, maps: Maps, step: int, place: int, missing: str) -> None:
         code.do(op.SUBTRACT_32, 1, _NUMBER)
         code.jump_if(op.IF_ABOVE, 1, missing, value=SLOT_COUNT)
         _find_slot(code, maps, missing)
-        code.do(op.LOAD_64, 3, _SLOT, Slot.state)  # first: its generation vouches for all that is read later
+        code.load_shared(3, _SLOT, Slot.state)  # first: its generation vouches for all that is read later
         code.do(op.LOAD_64, _NUMBER, _SLOT, Slot.previous)
         code.do(op.LOAD_64, 1, _SLOT, Slot.hash)
         code.do(op.LOAD_64, 2, STACK, _HASH)

@@ -1,5 +1,6 @@
 """Leads the two ports of a wire to the healthy instances of an appliance; see ``switch_programs``."""
 
+import ctypes
 import hashlib
 import os
 import struct
@@ -18,6 +19,7 @@ from apps.chains.engine.appliances import SPREADS, TAP
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.datapath.linux import bpf
 from nfvportal.datapath.linux.bpf_ingress import attached
+from nfvportal.datapath.plane.ordering import barrier, publish
 
 CONNECTIONS_MAX: Final = 131_072
 # By name. The hosts of both directions share one.
@@ -108,6 +110,7 @@ class Switch:
         if in_use != self.in_use:
             self.in_use, numbers = in_use, {one.spec.name: instances.index(one) for one in in_use}
             buckets = bytes(numbers[name] for name in buckets_for(list(numbers)))
+            barrier()
             self._settings[Settings.buckets : Settings.BYTES] = buckets or bytes([NO_INSTANCE]) * BUCKET_COUNT
 
     def _attach(self, number: int, instance: InstanceHealth) -> bool:
@@ -133,7 +136,7 @@ class Switch:
                 known.resources.close()
 
     def _write(self, at: int, value: int) -> None:
-        struct.pack_into("=q", self._settings, at, value)
+        publish(self._settings, at, value, ctypes.c_int64)
 
     def _read(self, at: int) -> int:
         return int(struct.unpack_from("=q", self._settings, at)[0])

@@ -159,7 +159,7 @@ def _find_instance(code: Code, maps: Maps, identities: Sequence[int]) -> None:
     code.jump("new")
     code.place("listed")
     _point_to_port(code, maps)
-    code.do(op.LOAD_64, 1, 1, Port.is_usable)
+    code.load_shared(1, 1, Port.is_usable)  # before its interfaces
     code.jump_if(op.IF_UNLIKE, 1, "chosen", value=0)
     code.place("new")
 
