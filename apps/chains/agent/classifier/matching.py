@@ -17,7 +17,7 @@ from apps.chains.engine.nfs.connections import DNS_PORT, UDP_US
 from apps.chains.engine.nfs.flow_match import FlowMatch
 from apps.chains.engine.nfs.nat import part_of_port
 from apps.chains.engine.nfs.network_function import FlowFunction, reverse_key
-from apps.chains.engine.packets.packet import WITH_PORTS, parse
+from apps.chains.engine.packets.packet import WITH_PORTS, Packet, parse
 from apps.chains.engine.packets.protocols import ACK, SYN, TCP, UDP
 from apps.chains.engine.streams.segments import Segment
 from apps.chains.engine.streams.siblings import SiblingRoutes
@@ -179,7 +179,10 @@ class Rules:
         packet = parse(frame)
         if not packet.ip_version or packet.is_for_neighbours:
             return 0
-        key, has_ports = self._ports.flow_of(packet)
+        return self.path_of_flow(packet, *self._ports.flow_of(packet))
+
+    def path_of_flow(self, packet: Packet, key: bytes, has_ports: bool) -> int:
+        """Return the path of either direction of a packet's flow, by that direction's key."""
         is_hidden = not has_ports and packet.proto in WITH_PORTS
         for path, match in self.rules:
             if match.has(packet.ip_version, key, has_ports):

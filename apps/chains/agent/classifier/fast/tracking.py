@@ -146,6 +146,7 @@ class ConnectionTracker:
         self.address, self.forks = 0, dict[int, int]()
         self.connections = number_table(KNOWN_MAX)
         self._memory, self._ports = SharedMemory(Tracker.BYTES), FlowFunction()
+        self._outbound = Rules(())
         self._memory.set(Tracker.connections, self.connections.address)
 
     def follow(self, layers: Sequence[tuple[Rules, int]], forks: Mapping[int, int]) -> None:
@@ -155,6 +156,7 @@ class ConnectionTracker:
             self.address, self.forks = 0, {}
             return
         self.address, self.forks = self._memory.address, {path: forks[path] for path in sides}
+        self._outbound = layers[INGRESS][0]
         tables = {Tracker.outbound_rules: layers[INGRESS][1], Tracker.inbound_rules: layers[EGRESS][1]}
         self._memory.fill({**tables, Tracker.path_count: len(sides)})
         for index, (path, side) in enumerate(sides.items()):
@@ -175,9 +177,13 @@ class ConnectionTracker:
         if path not in self.forks:
             return path
         packet, asked = parse(frame), self.address + Tracker.asked
-        key, _ = self._ports.flow_of(packet)
-        self._memory.write(Tracker.asked, padded(reverse_key(key) if side == EGRESS else key))
+        key, has_ports = self._ports.flow_of(packet)
+        outbound = reverse_key(key) if side == EGRESS else key
+        self._memory.write(Tracker.asked, padded(outbound))
         fork = reply_fork(self.address, asked, packet.tcp_flags, side, self.forks[path])
         if side == INGRESS and (packet.datagram >= 0 or not packet.l4):  # the fast path cannot note it later
             note_request(self.address, asked, packet.tcp_flags, side, path)
+        if side == EGRESS and not fork:  # as in ``tracked_fork``
+            taken = self._outbound.path_of_flow(packet, outbound, has_ports)
+            return path if taken and opposite_of(taken) == path else 0
         return next((number for number, each in self.forks.items() if each == fork), 0)
