@@ -88,6 +88,7 @@ def _service_of(server: Server, spec: ProcessSpec) -> str:
 
 def _service(server: Server, description: str, argv: list[str], stop_within_s: float) -> str:
     command = shlex.join(argv)
+    launcher = shlex.quote(str(Path(server.python).with_name("nfvportal")))
     state = SERVER_STATE_DIR
     return f"""[Unit]
 Description={description}
@@ -100,6 +101,8 @@ StartLimitIntervalSec=0
 User={USER}
 WorkingDirectory={IMPORT_ROOT}
 Environment=PYTHONUNBUFFERED=1 {BYTECODE_CACHE} NUMBA_CACHE_DIR={state}/numba CELERY_SKIP_CHECKS=1
+# After an upgrade of the operating system, this logs how to repair the environment.
+ExecStartPre=-{launcher} version
 ExecStart={command}
 Restart=always
 RestartSec=1

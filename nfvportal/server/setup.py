@@ -327,11 +327,12 @@ def pip_script() -> Path | None:
 
 
 def venv_ensure() -> None:
-    """Make the virtual environment, or make it anew when its Python is gone or too old.
+    """Make the virtual environment, or make it anew when its Python is gone, too old, or of another version.
 
     It gets no pip of its own: unpacking that takes longer than all that we would do with it.
     """
-    probe = [str(VENV_PYTHON), "-I", "-c", "import sys; sys.exit(sys.version_info < (3, 11))"]
+    is_unfit = "sys.version_info < (3, 11) or not os.path.isdir(sysconfig.get_path('purelib'))"
+    probe = [str(VENV_PYTHON), "-I", "-c", f"import os, sys, sysconfig; sys.exit({is_unfit})"]
     stamp = VENV / "stamp.place"
     is_ours = VENV_PYTHON.exists() and is_stamped(stamp, str(VENV))
     if is_ours and subprocess.run(probe, check=False, capture_output=True).returncode == 0:
@@ -357,10 +358,10 @@ def venv_ensure() -> None:
 def command_ensure() -> None:
     """Give the environment the ``nfvportal`` command, as an installed package has it."""
     command = VENV / "bin" / "nfvportal"
-    if not command.exists():
-        command.write_text(
-            f"#!{VENV_PYTHON}\nimport sys\nsys.path[0] = {str(CHECKOUT)!r}\nfrom nfvportal.cli import main\nmain()\n"
-        )
+    start = f"import sys\nsys.path[0] = {str(CHECKOUT)!r}\nfrom nfvportal.launcher import main\nmain()\n"
+    script = f"#!{VENV_PYTHON}\n{start}"
+    if not command.exists() or command.read_text() != script:
+        command.write_text(script)
         command.chmod(0o755)
 
 
