@@ -143,7 +143,7 @@ def image_of(release: Release) -> Image:
     packages = cached(
         f"{release.name}-packages",
         (system.name, OFFERED),
-        lambda folder: _download_packages(release, system, folder),
+        lambda folder: download_packages(release, system, folder),
     )
     wheels = cached(
         f"{release.name}-wheels",
@@ -248,13 +248,13 @@ def package_of(image: Image, name: str) -> Path:
     folder = cached(
         f"{image.release.name}-{name}",
         image.system.name,
-        lambda to: _download_packages(image.release, image.system, to, (name,)),
+        lambda to: download_packages(image.release, image.system, to, (name,)),
     )
     return next(folder.glob(f"{name}_*.deb"))
 
 
-def _download_packages(
-    release: Release, system: Path, folder: Path, names: tuple[str, ...] = OFFERED
+def download_packages(
+    release: Release, system: Path, folder: Path, names: tuple[str, ...] = OFFERED, action: str = "install"
 ) -> None:
     """Make a repository of these packages and of those dependencies that the image lacks."""
     state = folder / "apt"
@@ -273,7 +273,7 @@ def _download_packages(
     }
     apt = ["apt-get", "-q", *(f"-o{key}={value}" for key, value in options.items())]
     run(*apt, "update", "--error-on=any")
-    run(*apt, "install", "-y", "--download-only", "--no-install-recommends", *names)
+    run(*apt, action, "-y", "--download-only", "--no-install-recommends", *names)
     shutil.rmtree(state)
     (folder / "Packages").write_text(run("apt-ftparchive", "packages", ".", cwd=folder))
 

@@ -4,26 +4,22 @@ The tests share one gateway, and the last one uninstalls its agent.
 """
 
 import contextlib
-import json
-import socket
 import subprocess
 import sys
-import threading
 import time
 
 import pytest
 
-from tests.external.vm.branch import GATEWAY, OPEN_PORT, OTHER_PORT, PREINSTALLED, PUBLIC, new_branch, seen_as
+from tests.external.vm.branch import GATEWAY, OTHER_PORT, PREINSTALLED, PUBLIC, new_branch, seen_as
 from tests.external.vm.kernels import install_kernels
-from tests.external.vm.network import HOST, HQ_HOST, WEB
+from tests.external.vm.network import WEB
+from tests.external.vm.probes import SSH, Probes
 from tests.external.vm.site_chain import FIREWALL
 from tests.external.vm.waiting import wait_for, wait_for_value
 from tests.system.upgrades.old_agents import ARCHIVE
 from tests.unit.compatibility.history import release_extract
 
 FOLDER = "/opt/nfvportal-agent"
-PROBE_EVERY_S, MAX_PROBES = 0.01, 360_000
-CLOSED_PORT, SSH = 9, 22
 FORWARDING = "/etc/sysctl.d/forwarding.conf"
 # What a flush does to a chain. A whole flush would also stop all Internet access, and so hide a leak.
 DELETE_ATTACHMENT = "nft 'delete table inet nfvportal_attachment; delete table netdev nfvportal_attachment'"
@@ -35,74 +31,6 @@ find /etc -type f -not -name ld.so.cache | sort | xargs sha256sum
 sysctl net | grep -v -e conntrack -e netfilter -e _key -e _secret -e _mem -e _time_ms
 ip -br address | sed 's/@if[0-9]* *//'; ip route show table all; ip rule; ip nexthop; tc qdisc; nft list ruleset
 """
-
-
-class Probes:
-    """Probes every 10 ms from both providers and from the LAN, and counts what must never get through."""
-
-    def __init__(self, network):
-        self.network, self.count, self.has_chain = network, 0, False
-        self._stop = threading.Event()
-        self._counting = {
-            network.host: "ip saddr 192.168.0.0/16 udp dport 9 counter comment reached_the_lan",
-            **dict.fromkeys(
-                (network.isp1, network.isp2),
-                f"iifname inner tcp dport {OTHER_PORT} counter comment denied_port_passed; "
-                "iifname inner ip saddr 10.0.0.0/8 counter comment lan_address_left; "
-                f"iifname inner tcp sport {{ {CLOSED_PORT}, {SSH} }} counter comment closed_port_answered",
-            ),
-        }
-
-    def leaks(self):
-        """Return what got through since the last call."""
-        found = set()
-        for space, rules in self._counting.items():
-            listed = json.loads(space.run("nft -j list ruleset"))["nftables"]
-            for rule in (each["rule"] for each in listed if "comment" in each.get("rule", {})):
-                if any(part["counter"]["packets"] for part in rule["expr"] if "counter" in part):
-                    found.add(rule["comment"])
-            chain = f"chain count {{ type filter hook prerouting priority -400; {rules}; }}"
-            space.run(f"nft 'add table ip probes; delete table ip probes; table ip probes {{ {chain}; }}'")
-        return found
-
-    @contextlib.contextmanager
-    def running(self):
-        self.leaks()
-        self._stop.clear()
-        thread = threading.Thread(target=self._send)
-        thread.start()
-        try:
-            yield
-        finally:
-            self._stop.set()
-            thread.join()
-
-    def pause(self, count=300):
-        """Let so many more rounds of probes pass."""
-        goal = self.count + count
-        wait_for(lambda: self.count >= goal, "the probes were sent")
-
-    def _send(self):
-        network = self.network
-        for _ in range(MAX_PROBES):
-            if self._stop.wait(PROBE_EVERY_S):
-                return
-            for number, provider in enumerate((network.isp1, network.isp2), start=1):
-                port = (CLOSED_PORT, SSH)[self.count % 2]
-                _probe(provider, socket.SOCK_STREAM, f"192.168.{number}.100", port)
-                _probe(provider, socket.SOCK_DGRAM, HOST, CLOSED_PORT)
-            _probe(network.host, socket.SOCK_DGRAM, (WEB, HQ_HOST, "192.168.1.1")[self.count % 3], OPEN_PORT)
-            if self.has_chain:
-                _probe(network.host, socket.SOCK_STREAM, WEB, OTHER_PORT)
-            self.count += 1
-
-
-def _probe(space, kind, address, port):
-    with space.entered():
-        sender = socket.socket(socket.AF_INET, kind | socket.SOCK_NONBLOCK)
-    with sender, contextlib.suppress(OSError):
-        sender.connect((address, port))
-        sender.send(b"probe")
 
 
 def settled_state(gateway):

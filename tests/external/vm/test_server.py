@@ -3,9 +3,6 @@
 Each scenario takes an emulated CPU half an hour, so each runs on one release. An upgrade repeats the installer.
 """
 
-import re
-import sys
-import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,11 +12,11 @@ from nfvportal import __version__
 from nfvportal.server.setup import CHECKOUT
 from tests.bed.portal import PASSWORD
 from tests.external.vm.images import DEBIAN_12, DEBIAN_13, Image, cached
+from tests.external.vm.manual import build_wheel, commands_of
 from tests.external.vm.network import SERVER, Network, new_network
 from tests.external.vm.portal import Administrator, make_certificates
 from tests.external.vm.releases import only_on
 from tests.external.vm.waiting import PATIENCE_S, wait_for_value
-from tests.system.package.installation import uv
 from tests.unit.compatibility.history import release_extract
 
 RELEASE = "645a898"
@@ -29,18 +26,6 @@ WEB_FIRST = "[Service]\nSlice=system.slice\nCPUWeight=1000\n"
 COMMANDS_FIRST = "systemctl set-property --runtime qemu-guest-agent CPUWeight=1000"
 # Otherwise each service of that release compiles all modules, and its installer does not wait so long.
 SHARE_BYTECODE = "export PYTHONPYCACHEPREFIX=/var/lib/nfvportal/pycache"
-
-
-def commands_of(page: str, heading: str) -> list[str]:
-    """Return the shell blocks below a heading of the manual."""
-    section = (CHECKOUT / "docs" / page).read_text().partition(f"\n## {heading}\n")[2].partition("\n##")[0]
-    blocks = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
-    assert blocks, f"{page} has no commands below {heading}"
-    return [textwrap.dedent(block) for block in blocks]
-
-
-def build_wheel(source: Path, folder: Path) -> None:
-    uv("build", "--wheel", "--python", sys.executable, "--out-dir", folder, source)
 
 
 @pytest.fixture(scope="module")
