@@ -258,6 +258,16 @@ MANIFEST = AppManifest(
             description="A device reverted a change that cut it off from the portal. "
             "Correct the change, or retry it on the device's page.",
         ),
+        "inventory.packages_missing": AlarmKind(
+            "Packages missing",
+            "warning",
+            0,
+            0,
+            "/devices/{device}/",
+            flaps=0,
+            description="A role fails for lack of a package, and the agent may not or could not install it, "
+            "for example after an upgrade of the operating system. The message gives the command to run.",
+        ),
         # While both machines run, both reconnect within a minute.
         "inventory.device_twice": AlarmKind(
             "Duplicate device identity",

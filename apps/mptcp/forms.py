@@ -16,11 +16,7 @@ from nfvportal.portal.inventory.models import DeviceKind
 from nfvportal.portal.inventory.services import Actor
 from nfvportal.portal.web.pages.fields import PortField
 
-INSTALL_LIBRARIES: Final = "python3 -m pip install --break-system-packages 'numpy>=2.2,<3' 'numba>=0.61,<1'"
-NOTES: Final = (
-    f"If the device lacks NumPy and Numba, run this as root and restart its agent: {INSTALL_LIBRARIES}",
-    "The first start takes a minute or two, to compile the packet decoders.",
-)
+NOTES: Final = ("The first start takes a few minutes, to install numba and compile the packet decoders.",)
 SAMPLING_RATES: Final = {"1": "100 %", "0.1": "10 %", "0.01": "1 %", "0.001": "0.1 %"}
 
 

@@ -387,7 +387,7 @@ def _said(
             "device_id": device.pk,
             "site": device.site.name,
             "status": DeviceStatus.ONLINE.value if answer and answer.is_applied else device.status,
-            "error": _with_advice(answer.reason) if answer and is_no else "",
+            "error": answer.reason if answer and is_no else "",
             "statistics": statistics,
             "reported_at_s": reported_at_s,
             "told": statistics,
@@ -395,13 +395,6 @@ def _said(
         }
         said[device.pk] = data, answer is not None and answer.is_applied
     return said
-
-
-def _with_advice(error: str) -> str:
-    """Explain the usual failure of a new device: enrolment does not install the decoders' libraries."""
-    if any(f"No module named '{name}'" in error for name in ("numpy", "numba", "llvmlite")):
-        return f"{error}. Install NumPy and Numba on the device and restart its agent; see the manual."
-    return error
 
 
 def subflows_find(flows: Iterable[FlowKey], capture: int | None = None) -> dict[FlowKey, Subflow]:

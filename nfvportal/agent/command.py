@@ -9,6 +9,7 @@ from pathlib import Path
 from nfvportal.agent import packages
 from nfvportal.agent.capture_permission import captures_set
 from nfvportal.agent.desired import DesiredStore
+from nfvportal.agent.roles import DECLARED
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import uninstall
 from nfvportal.common.errors import InvalidInputError
@@ -27,7 +28,9 @@ def main() -> None:
     removal.add_argument(
         "--delete-data", action="store_true", help="also delete the data of cluster members on this device"
     )
-    commands.add_parser("install-packages", help="install the packages that this device's roles lack")
+    commands.add_parser(
+        "install-packages", help="install or repair the packages that this device's roles need"
+    )
     permission = commands.add_parser(
         "automatic-packages", help="allow or forbid the agent to install packages by itself"
     )
@@ -59,15 +62,12 @@ def main() -> None:
 def _packages_install(service: Service) -> None:
     roles = DesiredStore(service.state_dir / "desired.json").load()
     subprocess.run(packages.install_command(service.folder, roles), check=True)
-    if not packages.other_python(service.folder):
-        if missing := packages.missing_packages(roles):
-            raise SystemExit(f"Still missing: {', '.join(missing)}.")
-        print("All packages are installed. The agent uses them within 30 s.")
-    elif service.is_installed:
-        service.restart()
-        print("The agent was restarted with its own Python environment.")
-    else:
-        print("Restart the agent, so that it uses its own Python environment.")
+    # This process may run on a Python that does not see the environment.
+    libraries = {name for role in roles if role in DECLARED for name in DECLARED[role].pypi_packages}
+    missing = {*packages.missing_packages(roles)} - libraries
+    if missing := missing | packages.unusable_libraries(service.folder, roles):
+        raise SystemExit(f"Still missing: {', '.join(sorted(missing))}.")
+    print("All packages are installed. The agent uses them within a minute.")
 
 
 if __name__ == "__main__":

@@ -1,8 +1,10 @@
 """The shell commands that install what roles need. Enrolment and the agent both run them."""
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Sequence
 from typing import Final
 
+from nfvportal.agent.environment import CURRENT, NEEDS_ENSUREPIP
 from nfvportal.plugins.manifest import AgentRole
 
 _FUNCTIONS: Final = r"""fail() { echo "$*" >&2; exit 1; }
@@ -13,6 +15,11 @@ apt_try() {
 apt_install() {
     command -v apt-get >/dev/null || fail "Install these packages first: $*"
     echo "Installing $*"
+    # After a power cut during an installation, apt does nothing until dpkg has finished that one.
+    for journal in /var/lib/dpkg/updates/[0-9]*; do
+        [ ! -e "$journal" ] || DEBIAN_FRONTEND=noninteractive dpkg --configure -a </dev/null >/dev/null || true
+        break
+    done
     apt_try "$@" 2>/dev/null ||
         { apt-get update -q -o Acquire::Languages=none </dev/null >/dev/null && apt_try "$@"; } ||
         fail "Installation failed. Install these packages manually: $*"
@@ -25,33 +32,6 @@ command -v python3 >/dev/null || missing="$missing python3"
 python=$(command -v python3)
 "$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "Python 3.11 or newer is required."
 mkdir -p -m 700 "$folder"
-[ ! -x "$folder/venv/bin/pip" ] || python=$folder/venv/bin/python
-has_module() {
-    "$python" -c "import importlib.util, sys; sys.exit(not importlib.util.find_spec('$1'))" 2>/dev/null </dev/null
-}
-# from_pypi NAME VERSION: install into the agent's own environment, unless that version or a newer one is there.
-from_pypi() {
-    "$python" -c "import importlib.metadata, re, sys
-found, wanted = ([*map(int, re.findall('[0-9]+', text))] for text in (importlib.metadata.version('$1'), '$2'))
-sys.exit(found < wanted)" 2>/dev/null </dev/null && return
-    if [ "$python" != "$folder/venv/bin/python" ]; then
-        has_module ensurepip || apt_install python3-venv
-        "$python" -m venv --system-site-packages "$folder/venv" </dev/null
-        python=$folder/venv/bin/python
-    fi
-    echo "Installing $1 from PyPI"
-    "$python" -m pip install -q --no-cache-dir --disable-pip-version-check --retries 1 --only-binary :all: \
-        "$1>=$2" </dev/null ||
-        echo "Could not install $1. To try again: $folder/venv/bin/pip install '$1>=$2'" >&2
-}
-# need MODULE PACKAGE: the distribution's packages serve only the distribution's Python.
-need() {
-    has_module "$1" && return
-    case $(command -v python3) in
-    /usr/bin/python3 | /bin/python3) apt_install "$2" ;;
-    *) echo "This device's roles need the Python package $1. Install it for $python." >&2 ;;
-    esac
-}
 # program NAME PACKAGE: the script continues without it, and the portal reports it once a feature needs it.
 program() {
     command -v "$1" >/dev/null && return
@@ -61,13 +41,56 @@ program() {
     systemctl disable --now "$1" </dev/null >/dev/null 2>&1 || true
 }
 """
+_LIBRARY_FUNCTIONS: Final = rf"""environment() {{
+    PYTHONPATH=$archive "$python" -P -m nfvportal.agent.environment "$folder" "$@" </dev/null
+}}
+# from_pypi NAME>=VERSION...: the script continues without them, and the portal reports the roles that fail.
+from_pypi() {{
+    environment "$@" && return
+    [ $? = {NEEDS_ENSUREPIP} ] && (apt_install python3-venv) && environment "$@" || true
+}}
+# need MODULE PACKAGE: the distribution's packages serve only the distribution's Python.
+need() {{
+    for each in "$folder/{CURRENT}/bin/python" "$python"; do
+        "$each" -c "import importlib.util, sys; sys.exit(not importlib.util.find_spec('$1'))" \
+            2>/dev/null </dev/null && return
+    done
+    case $python in
+    /usr/bin/python3 | /bin/python3) apt_install "$2" ;;
+    *) echo "This device's roles need the Python package $1. Install it for $python." >&2 ;;
+    esac
+}}
+"""
 
 
-def package_script(roles: Sequence[AgentRole]) -> str:
-    """Return the commands. They need ``$folder``, the agent's folder, and set ``$python`` to its interpreter."""
-    calls = [
-        *(("program", *item) for role in roles for item in role.programs.items()),
-        *(("from_pypi", *item) for role in roles for item in role.pypi_packages.items()),
-        *(("need", *item) for role in roles for item in role.python_packages.items()),
-    ]
-    return _FUNCTIONS + "".join(f"{' '.join(call)}\n" for call in dict.fromkeys(calls))
+def program_script(roles: Sequence[AgentRole]) -> str:
+    """Return the commands for programs. They need ``$folder``, the agent's folder, and set ``$python``."""
+    return _FUNCTIONS + _lines(
+        f"program {name} {deb}" for role in roles for name, deb in role.programs.items()
+    )
+
+
+def library_script(roles: Sequence[AgentRole]) -> str:
+    """Return the commands for Python libraries. They follow those for programs, and need the agent's ``$archive``."""
+    requirements = " ".join(f"'{name}>={least}'" for name, least in libraries_of(roles).items())
+    calls = [f"from_pypi {requirements}"] if requirements else []
+    calls += [f"need {module} {deb}" for role in roles for module, deb in role.python_packages.items()]
+    return _LIBRARY_FUNCTIONS + _lines(calls)
+
+
+def libraries_of(roles: Iterable[AgentRole]) -> dict[str, str]:
+    """Return each library that some roles need from PyPI, with the lowest version that serves all of them."""
+    wanted: dict[str, str] = {}
+    for role in roles:
+        for name, least in role.pypi_packages.items():
+            wanted[name] = max(least, wanted.get(name, least), key=version_numbers)
+    return wanted
+
+
+def version_numbers(version: str) -> list[int]:
+    """Return a version in a form that can be compared."""
+    return [int(number) for number in re.findall("[0-9]+", version)]
+
+
+def _lines(calls: Iterable[str]) -> str:
+    return "".join(f"{call}\n" for call in dict.fromkeys(calls))

@@ -86,7 +86,7 @@ class Agent:
         self.next_archive: Path | None = None
         self._packages: PackageInstaller | None = None
         if archive := updates.running_archive():
-            restart = partial(self._start_again, archive, "Python packages installed")
+            restart = partial(self._start_again, archive, "Python or its packages changed")
             self._packages = PackageInstaller(archive.parent, lambda: self._desired, restart)
 
     async def run(self) -> None:

@@ -108,7 +108,10 @@ ManageForeignNextHops=no
 _COMMAND: Final = """\
 #!/bin/sh
 {notice}export PYTHONPATH={archive}
-{python} -P -c 'import nfvportal.agent.command' && exec {python} -P -m nfvportal.agent.command --folder {folder} "$@"
+for python in {python} python3; do
+    "$python" -P -c 'import nfvportal.agent.command' &&
+        exec "$python" -P -m nfvportal.agent.command --folder {folder} "$@"
+done
 echo "The agent is damaged. Enrol the device again, or uninstall with the portal's copy of agent.zip." >&2
 exit 1
 """
@@ -174,10 +177,6 @@ class Service:
     def release_guard_if_unknown(self) -> None:
         """Remove the guard if the archive is now one from before it; errors as of ``update``."""
         run_command(["sh", "-c", self._release], timeout_s=SYSTEMCTL_TIMEOUT_S)
-
-    def restart(self) -> None:
-        """Restart the agent if it runs; errors as of ``update``."""
-        _systemctl("try-restart", AGENT)
 
     def stop(self) -> None:
         """End the agent for good; errors as of ``update``."""

@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 from typing import Final
 
+from nfvportal.agent.environment import CURRENT, STAGED
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.packages import LOG, PERMISSION, SCRIPT
@@ -27,7 +28,8 @@ from nfvportal.datapath.linux.sysctls import (
 RECORD: Final = "before.json"
 # What enrolment and updates put into the folder, which may hold other things too.
 OWN_FILES: Final = (
-    "venv",
+    CURRENT,
+    STAGED,
     "token",
     KEYS_FILE,
     RECORD,

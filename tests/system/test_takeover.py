@@ -3,9 +3,11 @@
 import html
 import re
 import signal
-import sys
+import sysconfig
+import venv
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from importlib.metadata import version
 
 from tests.bed.agents import FROM_ARCHIVE, new_bed, with_numba
 from tests.bed.faults import dropped, unplugged
@@ -14,6 +16,7 @@ from tests.bed.network import Host, add_machines, inside, ip, wire
 from tests.bed.processes import run
 from tests.bed.traffic import exchange, probing, seen_as, session
 from tests.support.waiting import wait_until
+from tests.support.wheels import give_to_another_python, only_from, write_wheel
 
 FIRST, SECOND = GATEWAYS = "b2-gw", "b2-gw2"
 STAFF, GUEST, PHONE = map(Host, ("b2-host", "b2-guests", "b2-phones"))
@@ -50,12 +53,29 @@ def cable():
     ip(SECOND, "route add default via 192.168.1.1")
 
 
-def install_numba(folder):
-    """Without a package index, give the agent an environment with our packages."""
-    (folder / "bin").mkdir(parents=True)
-    for name in ("bin/python", "lib", "pyvenv.cfg"):
-        (folder / name).symlink_to(f"{sys.prefix}/{name}")
-    (folder / "bin/pip").touch()
+def follow_the_alarm(bed, operator):
+    """Run the command of the alarm, after an upgrade of Python. The wheels point at our own libraries."""
+    index, environment = bed.portal.folder / "index", bed.agent_folder(SECOND) / "venv"
+    for name in ("numba", "hyperscan"):
+        write_wheel(index, name, version(name), {f"{name}.pth": sysconfig.get_path("purelib")})
+    venv.create(environment, symlinks=True)
+    give_to_another_python(environment)
+    alarm = operator.wait(
+        lambda: next((each for each in operator.alarms() if each.startswith("Packages missing")), ""),
+        "the alarm",
+    )
+    command = alarm.partition("run on the device: ")[2].removeprefix("sudo ")
+    log = bed.start(
+        SECOND,
+        "env",
+        "PATH=/usr/sbin:/usr/bin",
+        *map("=".join, only_from(index).items()),
+        "sh",
+        "-c",
+        f"{command}; echo ended",
+    )
+    wait_until(lambda: "ended" in log.read_text(), "the command ends")
+    assert "All packages are installed" in log.read_text(), log.read_text()
 
 
 def text_of(operator, path):
@@ -127,7 +147,7 @@ def check_later_networks_are_inspected_and_keep_their_zones(operator):
 def check_a_standby_without_its_chain_blocks_only_the_inspected_networks(bed, operator):
     operator.wait(
         lambda: re.search(
-            "would block the traffic of lan0, lan1,.*agent install-packages", text_of(operator, PAGE)
+            "would block the traffic of lan0, lan1,.* install-packages", text_of(operator, PAGE)
         ),
         "a warning",
     )
@@ -136,9 +156,7 @@ def check_a_standby_without_its_chain_blocks_only_the_inspected_networks(bed, op
             wait_carried_by(SECOND, PHONE)
         assert not seen_as(STAFF, SHOP.internet, WEB)
         assert not seen_as(GUEST, SHOP.internet, WEB)
-        start = bed.stop_agent(SECOND)
-        install_numba(bed.agent_folder(SECOND) / "venv")
-        start()
+        follow_the_alarm(bed, operator)
         operator.wait_attached(SECOND)
         wait_carried_by(SECOND, STAFF, GUEST)
 

@@ -1,4 +1,4 @@
-"""Keeps the alarms for offline devices and rolled-back changes equal to the inventory's state."""
+"""Keeps the alarms for offline devices, rolled-back changes and missing packages equal to the inventory's state."""
 
 import time
 from datetime import timedelta
@@ -7,6 +7,7 @@ from typing import Final
 from django.core.cache import cache
 from django.utils import timezone
 
+from nfvportal.agent.packages import ADVICE, SUBCOMMAND
 from nfvportal.common import wire
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import MAX_MESSAGE_LENGTH, AlarmReport, alarms_update
@@ -15,13 +16,14 @@ from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
 
 OFFLINE: Final = "inventory.device_offline"
 ROLLED_BACK: Final = "inventory.change_rolled_back"
+PACKAGES_MISSING: Final = "inventory.packages_missing"
 OFFLINE_FOR_S: Final = 60
 SWEEP_GAP_S: Final = 30  # a longer gap between two sweeps was an outage of the portal
 RUNNING_SINCE: Final = "inventory:sweeping_since"
 
 
 def device_alarms_sweep() -> None:
-    """Open, update and close both kinds of alarm. Four queries while nothing changes."""
+    """Open, update and close these alarms. Six queries while nothing changes."""
     offline = Device.objects.filter(status=DeviceStatus.OFFLINE).exclude(roles=[])
     late = offline.filter(status_since__lte=timezone.now() - timedelta(seconds=OFFLINE_FOR_S))
     advice = (
@@ -42,6 +44,20 @@ def device_alarms_sweep() -> None:
         for state in states.select_related("device").defer("spec")
     }
     _reconcile(ROLLED_BACK, causes, may_open=True)
+    _reconcile(PACKAGES_MISSING, _packages_missing(), may_open=True)
+
+
+def _packages_missing() -> dict[str, tuple[Device, str]]:
+    """Return one cause for each device, because one command serves all of its roles."""
+    states = DesiredState.objects.filter(applied_error__endswith=SUBCOMMAND, size_bytes__gt=0)
+    roles: dict[int, list[str]] = {}
+    causes = {}
+    for state in states.select_related("device").defer("spec").order_by("role"):
+        if advice := ADVICE.search(state.applied_error):
+            roles.setdefault(state.device_id, []).append(state.role)
+            message = f"{state.device.name} cannot run {', '.join(roles[state.device_id])}. {advice[0]}"
+            causes[f"device:{state.device_id}"] = state.device, message
+    return causes
 
 
 def _running_s() -> float:

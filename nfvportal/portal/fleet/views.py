@@ -11,7 +11,7 @@ from django.shortcuts import get_object_or_404, render
 from django.utils.cache import add_never_cache_headers
 from django.views.decorators.http import require_http_methods, require_safe
 
-from nfvportal.agent.package_script import package_script
+from nfvportal.agent.package_script import library_script, program_script
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role, role_required, within_sites
 from nfvportal.portal.fleet.agent_archive import agent_archive, agent_sha256
@@ -163,7 +163,8 @@ def join_script(request: HttpRequest, code: str) -> HttpResponse:
         "code": code,
         "sha256": agent_sha256(),
         "signing_keys": keys,
-        "install_packages": package_script(roles),
+        "install_programs": program_script(roles),
+        "install_libraries": library_script(roles),
     }
     return render(request, "inventory/join.sh", shown, content_type="text/x-shellscript")
 

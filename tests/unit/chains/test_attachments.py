@@ -233,7 +233,7 @@ def test_the_pages_add_change_and_remove_an_attachment_point():
     page = client.post("/chains/classifiers/add/", {"site": "lyon", "name": "box", **fields}).text
     (code,) = {part.split()[0] for part in page.split("/join/")[1:]}
     script = client.get(f"/join/{code}").text
-    assert "from_pypi numba 0.61\nfrom_pypi hyperscan 0.9\nneed numba python3-numba" in script
+    assert "from_pypi 'numba>=0.61' 'hyperscan>=0.9'\nneed numba python3-numba" in script
     edit = f"/chains/classifiers/{Device.objects.get().pk}/"
     assert 'value="wan0"' in client.get(edit).text
     assert "each name once" in client.post(edit, {**fields, "variables": "a=1 a=2"}).text

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import sys
+import sysconfig
 import venv
 from unittest.mock import Mock
 
@@ -11,6 +12,7 @@ import pytest
 
 from nfvportal.agent import command, packages
 from nfvportal.agent.role import end_task
+from nfvportal.agent.service import Service
 from nfvportal.plugins import AgentRole
 from tests.support.waiting import wait_until
 
@@ -54,7 +56,9 @@ async def until(condition):
 
 async def test_nothing_is_installed_until_the_owner_allows_it(folder):
     async with installer(folder) as made:
-        assert made.advice(ROLE) == f". To install frobd, run on the device: {packages.COMMAND}"
+        assert packages.ADVICE.search(made.advice(ROLE))[0].startswith(
+            "To install frobd, run on the device: "
+        )
         assert not (folder / packages.SCRIPT).exists()
         packages.permission_set(folder, is_allowed=True)
         await until(lambda: (folder / "services").exists())
@@ -71,14 +75,34 @@ async def test_a_failed_installation_is_reported_and_repeated(folder):
         await until(lambda: not made.advice(ROLE))
 
 
-async def test_the_agent_restarts_into_a_new_environment(folder):
-    venv.create(folder / "venv", symlinks=True)
-    assert packages.other_python(folder) == "", "it is incomplete"
-    (folder / "venv/bin/pip").touch()
-    packages.permission_set(folder, is_allowed=True)
+@pytest.mark.parametrize("has_sudo", [True, False])
+def test_the_advice_names_the_launcher_of_the_service(folder, monkeypatch, has_sudo):
+    monkeypatch.setattr(Service, "is_installed", True)
+    monkeypatch.setattr(packages, "has_program", lambda name: has_sudo and name == "sudo")
+    advice = packages.PackageInstaller(folder, list, Mock()).advice(ROLE)
+    assert advice.endswith(f"device: {'sudo ' * has_sudo}nfvportal-agent install-packages")
+
+
+async def test_the_agent_restarts_into_a_new_environment(folder, monkeypatch):
+    monkeypatch.setenv("PYTHONPATH", sysconfig.get_path("purelib"))  # for what an archive brings along
     async with installer(folder, restart := Mock()):
+        venv.create(folder / "venv", symlinks=True)
         await until(lambda: restart.called)
-    assert packages.other_python(folder) == str(folder / "venv/bin/python")
+
+
+async def test_the_agent_restarts_on_a_new_python_once_that_can_run_it(folder, monkeypatch):
+    (folder / "python3.11").touch()
+    (folder / "python3.13").write_text(f"#!/bin/sh\necho >{folder}/tried\n[ -e {folder}/complete ]\n")
+    (folder / "python3.13").chmod(0o755)
+    (link := folder / "python").symlink_to("python3.11")
+    monkeypatch.setattr(sys, "executable", str(link))
+    async with installer(folder, restart := Mock()):
+        link.unlink()
+        link.symlink_to("python3.13")
+        await until((folder / "tried").exists)
+        assert not restart.called
+        (folder / "complete").touch()
+        await until(lambda: restart.called)
 
 
 def test_python_packages_count_as_missing_if_too_old(monkeypatch):

@@ -66,6 +66,22 @@ def test_a_rollback_is_shown_and_can_be_retried(device):
     assert alarms_after() == []
 
 
+def test_roles_that_lack_packages_share_one_alarm_with_the_command(device):
+    def report_error(error):
+        for role in roles:
+            desired_state_applied(device_id=device.pk, role=role, revision=1, ok=not error, error=error)
+        return alarms_after(status="online")
+
+    roles = ("chains.classifier", "chains.server")
+    for role in roles:
+        DesiredState.objects.create(device=device, role=role, spec={}, size_bytes=2)
+    assert report_error("numba is not installed. The agent is installing numba") == []
+    advice = "To install numba, run on the device: sudo nfvportal-agent install-packages"
+    assert report_error(f"{'A long error. ' * 100}{advice}") == ["inventory.packages_missing"]
+    assert Alarm.objects.get().words == f"gw cannot run chains.classifier, chains.server. {advice}"
+    assert report_error(None) == []
+
+
 def report(device, **addresses):
     columns = {"name": list(addresses), "mac": [""] * len(addresses), "addresses": list(addresses.values())}
     interfaces_report(device_id=device.pk, columns=columns)
