@@ -21,6 +21,7 @@ from typing import Any, Final
 from apps.cluster.agent.drivers.connection import tls_context
 from apps.cluster.agent.drivers.values import RefusedError
 from apps.cluster.agent.server.etcd_admin import EtcdAdmin
+from apps.cluster.agent.server.old_etcd_revision import revision_raise
 from apps.cluster.agent.server.process import FULL_BELOW_BYTES
 from apps.cluster.agent.server.spec import ServerSpec
 from nfvportal.datapath.linux.commands import run_command
@@ -31,8 +32,9 @@ RETRY_S: Final = 30.0
 READ_WITHIN_S: Final = 30.0
 RESTORE_WITHIN_S: Final = 600.0
 DIGEST_BYTES: Final = 32  # etcd appends the SHA-256 of the database
-# Versions are fencing tokens, so they must not repeat after a restore.
-REVISION_BUMP: Final = 1_000_000_000
+# Versions are fencing tokens, so a restored cluster must start above all earlier ones, whichever snapshot it has. The
+# spec's revision is the portal's clock in seconds and never falls, and no cluster commits this many writes a second.
+VERSIONS_PER_S: Final = 1_000_000
 NO_TOOL: Final = "a restore needs etcdutl or etcdctl: run apt-get install etcd-client"
 
 
@@ -52,7 +54,7 @@ class Snapshots:
             with suppress(FileNotFoundError):
                 files.append([path.name, path.stat().st_mtime, path.stat().st_size])
         if not self._has_tool and time.monotonic() >= self._search_at_s:
-            self._has_tool, self._search_at_s = bool(_restore_command()), time.monotonic() + RETRY_S
+            self._has_tool, self._search_at_s = bool(_restore_tool()), time.monotonic() + RETRY_S
         return {"files": files, "error": self._error or ("" if self._has_tool else NO_TOOL)}
 
     def take_if_due(self, spec: ServerSpec, database: Path) -> None:
@@ -77,13 +79,9 @@ class Snapshots:
         Raises:
             OSError: the tool or the snapshot is missing, or the snapshot is damaged.
         """
-        command, source, draft = (
-            _restore_command(),
-            self._folder / spec.restore_from,
-            data.with_suffix(".new"),
-        )
-        if not command or not source.exists():
-            raise OSError(f"{source} is missing: restore another snapshot" if command else NO_TOOL)
+        tool, source, draft = _restore_tool(), self._folder / spec.restore_from, data.with_suffix(".new")
+        if not tool or not source.exists():
+            raise OSError(f"{source} is missing: restore another snapshot" if tool else NO_TOOL)
         shutil.rmtree(draft, ignore_errors=True)
         peer = spec.peer_url(spec.address)
         options = {
@@ -93,9 +91,17 @@ class Snapshots:
             "initial-cluster-token": spec.cluster_token,
             "initial-advertise-peer-urls": peer,
         }
+        command = [tool, "snapshot", "restore", str(source)]
+        command += [f"--{name}={value}" for name, value in options.items()]
+        revision = spec.revision * VERSIONS_PER_S
         try:
-            words = [*command, str(source), *(f"--{name}={value}" for name, value in options.items())]
-            run_command(words, timeout_s=RESTORE_WITHIN_S)
+            if "--bump-revision" in _restore_usage(tool):
+                bump = max(1, revision - _revision_of(tool, source))  # the tool adds it to the snapshot's
+                command += [f"--bump-revision={bump}", "--mark-compacted"]
+                run_command(command, timeout_s=RESTORE_WITHIN_S)
+            else:
+                run_command(command, timeout_s=RESTORE_WITHIN_S)
+                revision_raise(draft / "member" / "snap" / "db", revision)
         except OSError as error:
             raise OSError(
                 f"{source.name} could not be restored: {str(error).splitlines()[-1][-300:]}"
@@ -137,16 +143,27 @@ class Snapshots:
             self._error = ""
 
 
-def _restore_command() -> list[str]:
+def _restore_tool() -> str:
     """Return nothing if no tool works. etcd 3.4 has only etcdctl; since 3.6, only etcdutl restores."""
     for tool in ("etcdutl", "etcdctl"):
         with suppress(OSError):
-            command = [tool, "snapshot", "restore"]
-            if "--bump-revision" in (usage := run_command([*command, "--help"])):
-                return [*command, f"--bump-revision={REVISION_BUMP}", "--mark-compacted"]
-            if "--data-dir" in usage:
-                return command
-    return []
+            if "--data-dir" in _restore_usage(tool):
+                return tool
+    return ""
+
+
+def _restore_usage(tool: str) -> str:
+    return run_command([tool, "snapshot", "restore", "--help"])
+
+
+def _revision_of(tool: str, snapshot: Path) -> int:
+    status = run_command(
+        [tool, "snapshot", "status", str(snapshot), "-w", "json"], timeout_s=RESTORE_WITHIN_S
+    )
+    try:
+        return int(json.loads(status)["revision"])
+    except (ValueError, KeyError, TypeError) as error:
+        raise OSError(f"{tool} does not report its revision") from error
 
 
 def _blobs(spec: ServerSpec) -> Iterator[bytes]:
