@@ -271,7 +271,7 @@ class _Watch:
         if why := await asyncio.to_thread(
             leader_move, spec.kind, spec.url, spec.access, self._tls, str(heir)
         ):
-            raise InvalidInputError("heirs", f"the leader has not changed: {why}")
+            raise InvalidInputError("heirs", f"leadership was not fully transferred: {why}")
 
     async def _repeat(self, work: Callable[[], Awaitable[None]]) -> None:
         """Do one thing again and again; a failure costs one round."""

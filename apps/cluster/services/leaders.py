@@ -48,4 +48,4 @@ def leader_ask(*, cluster: Cluster, heir: str, actor: Actor) -> None:
             cluster.kind, url, access, tls_of(cluster.kind, access), members[heir].member_id
         ):
             verification_cancel(cluster_id=cluster.pk, kind=RepairKind.MOVE_LEADER)
-            raise InvalidInputError("leader", f"{cluster.leader} is still the leader: {why}")
+            raise InvalidInputError("leader", f"was not fully transferred to {heir}: {why}")

@@ -45,7 +45,8 @@ def verification_start(*, cluster_id: int, kind: RepairKind) -> None:
         if previous and (previous.outcome, previous.kind, previous.cut) == (Outcome.VERIFYING, kind, cut):
             return
         election_s = max(member.election_timeout_ms or 0 for member in line.members) / 1000
-        timeout_s = min(max(TIMEOUT_MIN_S, TIMEOUT_ELECTIONS * election_s), TIMEOUT_MAX_S)
+        moving_s = ADAPTERS[cluster.kind].moves_within_s if kind is RepairKind.MOVE_LEADER else 0.0
+        timeout_s = min(max(TIMEOUT_MIN_S, TIMEOUT_ELECTIONS * election_s, moving_s), TIMEOUT_MAX_S)
         attempt = Attempt(kind, timezone.now().timestamp(), timeout_s, cut)
         if previous and previous.outcome is not Outcome.VERIFIED:
             attempt = replace(attempt, failed_at_s=previous.failed_at_s, failed_hubs=previous.failed_hubs)

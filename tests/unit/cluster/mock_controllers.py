@@ -3,7 +3,7 @@
 import json
 import threading
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from apps.cluster.agent.drivers.values import Access
@@ -17,8 +17,14 @@ Tell = Callable[[str, str], object]
 
 
 @contextmanager
-def controllers_run(tell: Tell, hosts: tuple[str, ...] = HOSTS) -> Iterator[tuple[list[str], list[str]]]:
-    """Serve controllers at one port; yields their URLs, and every request that they hear."""
+def controllers_run(
+    tell: Tell, hosts: tuple[str, ...] = HOSTS, post: Callable[[str], tuple[int, str]] = lambda _: (204, "")
+) -> Iterator[tuple[list[str], list[str]]]:
+    """Serve controllers at one port; yields their URLs, and every request that they hear.
+
+    Args:
+        post: returns the status and content for the body of a POST.
+    """
     heard: list[str] = []
 
     class Controller(BaseHTTPRequestHandler):
@@ -35,9 +41,14 @@ def controllers_run(tell: Tell, hosts: tuple[str, ...] = HOSTS) -> Iterator[tupl
             self.wfile.write(content)
 
         def do_POST(self) -> None:
-            heard.append(f"POST {self.path} {self.rfile.read(int(self.headers['Content-Length'])).decode()}")
-            self.send_response(204)
-            self.end_headers()
+            body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            heard.append(f"POST {self.path} {body}")
+            status, content = post(body)
+            with suppress(ConnectionError):  # the client has not waited
+                self.send_response(status)
+                self.send_header("Content-Length", str(len(content)))
+                self.end_headers()
+                self.wfile.write(content.encode())
 
         def log_message(self, *_: object) -> None:
             pass

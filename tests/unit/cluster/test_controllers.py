@@ -2,6 +2,7 @@
 
 import json
 import re
+import threading
 from string import printable
 from typing import Any
 
@@ -9,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.cluster.agent.drivers import etcd, onos, opendaylight
+from apps.cluster.agent.drivers import connection, etcd, onos, opendaylight
 from apps.cluster.agent.drivers.adapters import ADAPTERS, answer_of, endpoint_ask, leader_move, tls_of
 from apps.cluster.agent.drivers.peer_ports import peer_ports
 from apps.cluster.agent.drivers.reading import cluster_read
@@ -85,6 +86,47 @@ def test_a_transfer_moves_the_shards_that_the_successor_does_not_lead() -> None:
         assert leader_move("opendaylight", urls[1], ACCESS, TLS, "member-2") == ""
     body = {"input": {"shard-name": "topology", "data-store-type": "config"}}
     assert heard[1:] == [f"POST {opendaylight.MAKE_LEADER} {json.dumps(body)}"]
+
+
+LED_BY_FIRST = (r'"Leader": "member-\d', '"Leader": "member-1')
+
+
+@pytest.mark.slow
+def test_slow_shards_hold_up_no_others_and_a_late_failure_has_the_controllers_reason(monkeypatch) -> None:
+    all_requested, over = threading.Barrier(6), threading.Event()
+    error = {
+        "error-message": "Leadership transfer failed",
+        "error-info": "Follower is lagging\n\tat Leader.java",
+    }
+
+    def post(body: str) -> tuple[int, str]:
+        shard = "{shard-name}-{data-store-type}".format_map(json.loads(body)["input"])
+        all_requested.wait(60)
+        over.wait(60 if shard == "default-config" else connection.ANSWER_WITHIN_S + 0.2)
+        return (500, json.dumps({"errors": {"error": [error]}})) if shard == "topology-config" else (204, "")
+
+    monkeypatch.setattr(opendaylight, "AWAITED_S", 4.0)
+    with controllers_run(opendaylight_tells(LED_BY_FIRST), post=post) as (urls, _):
+        why = leader_move("opendaylight", urls[1], ACCESS, TLS, "member-2")
+        over.set()
+    assert why == (
+        "the transfer of topology-config failed: the controller reports: "
+        "Leadership transfer failed: Follower is lagging"
+    )
+
+
+@pytest.mark.parametrize(
+    ("status", "content", "advice"),
+    [
+        (403, "", "administrator's login"),
+        (404, "<html>", "install RESTCONF"),
+        (500, '{"errors": []}', "check the controller's log"),
+        (500, '{"ietf-restconf:errors": {"error": [{"error-message": "No leader"}]}}', "reports: No leader"),
+    ],
+)
+def test_a_failed_transfer_names_its_cause_once(status: int, content: str, advice: str) -> None:
+    with controllers_run(opendaylight_tells(LED_BY_FIRST), post=lambda _: (status, content)) as (urls, _):
+        assert leader_move("opendaylight", urls[1], ACCESS, TLS, "member-2").count(advice) == 1
 
 
 @pytest.mark.django_db

@@ -5,11 +5,18 @@ import socket
 import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, partial
 from typing import Any, Final
 
 from apps.cluster.agent.drivers import atomix, etcd, onos, opendaylight, ovsdb, raft_status
-from apps.cluster.agent.drivers.connection import Talk, member_ask, not_one, tls_context
+from apps.cluster.agent.drivers.connection import (
+    ANSWER_WITHIN_S,
+    Call,
+    Talk,
+    member_ask,
+    not_one,
+    tls_context,
+)
 from apps.cluster.agent.drivers.values import Access, Answer, RefusedError, Told
 from apps.cluster.engine.values import Variant
 
@@ -41,6 +48,7 @@ class Adapter:
         cut_effect: what a cut between any two members does; empty if only paths to the leader matter.
         transfer_warning: when a leadership transfer does not help.
         moves_at_successor: whether ``move`` is sent to the new leader instead.
+        moves_within_s: how long a leadership transfer may go on after ``move`` has returned.
     """
 
     product: str
@@ -48,7 +56,7 @@ class Adapter:
     port: int
     ask: Callable[[socket.socket, str, Access], Mapping[str, Any]]
     answer: Callable[[str, Mapping[str, Any]], Answer]
-    move: Callable[[socket.socket, str, Access, str], Mapping[str, Any]] | None = None
+    move: Callable[[Call, str, Access, str], Told] | None = None
     write: Callable[[socket.socket, str, Access], Mapping[str, Any]] | None = None
     variant: Variant = NOTHING_KNOWN
     tells_leader: bool = True
@@ -62,6 +70,7 @@ class Adapter:
     cut_effect: str = ""
     transfer_warning: str = ""
     moves_at_successor: bool = False
+    moves_within_s: float = 0.0
 
 
 WEB: Final = ("http", "https")
@@ -125,6 +134,7 @@ ADAPTERS: Final[Mapping[str, Adapter]] = {
         cut_effect=opendaylight.CUT_EFFECT,
         transfer_warning=opendaylight.TRANSFER_WARNING,
         moves_at_successor=True,
+        moves_within_s=opendaylight.MOVES_WITHIN_S,
     ),
     "raft": Adapter(
         "Raft",
@@ -167,7 +177,7 @@ def leader_move(kind: str, url: str, access: Access, context: ssl.SSLContext, me
     move = ADAPTERS[kind].move
     if move is None:
         return f"{ADAPTERS[kind].product} does not support leadership transfer"
-    told = _talk(kind, url, context, lambda connected: move(connected, url, access, member_id))
+    told = move(partial(_talk, kind, url, context), url, access, member_id)
     return told if isinstance(told, str) else ""
 
 
@@ -190,8 +200,10 @@ def write_test(kind: str, url: str, access: Access, context: ssl.SSLContext) -> 
     return f"a test write failed ({told})" if isinstance(told, str) else str(told["refuses"])
 
 
-def _talk(kind: str, url: str, context: ssl.SSLContext, talk: Talk) -> Told:
-    return member_ask(url, context, talk, product=ADAPTERS[kind].product, port=ADAPTERS[kind].port)
+def _talk(
+    kind: str, url: str, context: ssl.SSLContext, talk: Talk, within_s: float = ANSWER_WITHIN_S
+) -> Told:
+    return member_ask(url, context, talk, within_s, product=ADAPTERS[kind].product, port=ADAPTERS[kind].port)
 
 
 def answer_of(kind: str, url: str, told: Told) -> Answer | str:

@@ -35,6 +35,8 @@ class UnreachedError(TimeoutError):
 
 # What asks on an open connection, and returns what was told.
 Talk = Callable[[socket.socket], Mapping[str, Any]]
+# Runs a talk on a new connection to one member, with a limit in seconds.
+Call = Callable[[Talk, float], Told]
 
 
 def tls_context(access: Access) -> ssl.SSLContext:
@@ -46,11 +48,20 @@ def tls_context(access: Access) -> ssl.SSLContext:
     return client_context(access.ca_certificate, access.client_certificate, access.client_key)
 
 
-def member_ask(url: str, context: ssl.SSLContext, talk: Talk, *, product: str, port: int) -> Told:
+def member_ask(
+    url: str,
+    context: ssl.SSLContext,
+    talk: Talk,
+    within_s: float = ANSWER_WITHIN_S,
+    *,
+    product: str,
+    port: int,
+) -> Told:
     """Return what the member at a URL says, or why it says nothing.
 
     Args:
         talk: asks for everything; what it raises becomes words.
+        within_s: when to end the talk. For a longer one, it must raise the socket's timeout too.
         product: what should answer there.
         port: where it listens when the URL does not say.
     """
@@ -58,7 +69,7 @@ def member_ask(url: str, context: ssl.SSLContext, talk: Talk, *, product: str, p
     try:
         with _connect(url, context, port) as connected:
             # Timeouts of sockets begin anew with every byte.
-            timer = threading.Timer(ANSWER_WITHIN_S, _hang_up, (connected,))
+            timer = threading.Timer(within_s, _hang_up, (connected,))
             timer.start()
             try:
                 return talk(connected)
@@ -69,7 +80,7 @@ def member_ask(url: str, context: ssl.SSLContext, talk: Talk, *, product: str, p
     except RefusedError as error:
         return str(error)
     except (OSError, http.client.HTTPException) as error:
-        if time.monotonic() - started_s >= ANSWER_WITHIN_S and not isinstance(error, UnreachedError):
+        if time.monotonic() - started_s >= within_s and not isinstance(error, UnreachedError):
             error = TimeoutError()  # we hung up
         return _words(error, product, url.startswith(ENCRYPTED))
     except (ValueError, KeyError, TypeError, AttributeError, IndexError, RecursionError):

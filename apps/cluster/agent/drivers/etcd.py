@@ -12,8 +12,17 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from apps.cluster.agent.drivers.connection import ANSWER_WITHIN_S, Call
 from apps.cluster.agent.drivers.etcd_settings import settings_find
-from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
+from apps.cluster.agent.drivers.values import (
+    Access,
+    Answer,
+    MemberReading,
+    RefusedError,
+    Told,
+    count_of,
+    text_from,
+)
 from apps.cluster.agent.drivers.web import Web
 
 MEMBERS_MAX: Final = 50
@@ -75,8 +84,12 @@ def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]
     }
 
 
-def move(connected: socket.socket, url: str, access: Access, member_id: str) -> Mapping[str, Any]:
+def move(call: Call, url: str, access: Access, member_id: str) -> Told:
     """Have the leader hand over to another member. Sent only when an operator asks for it."""
+    return call(lambda connected: _move(connected, url, access, member_id), ANSWER_WITHIN_S)
+
+
+def _move(connected: socket.socket, url: str, access: Access, member_id: str) -> Mapping[str, Any]:
     web = Web(connected, url, MOVES, {})
     body = {"targetID": str(int(member_id, 16))}
     path = "/v3/maintenance/transfer-leadership"

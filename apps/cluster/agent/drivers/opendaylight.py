@@ -5,13 +5,25 @@ the member list, the term and the log.
 """
 
 import http.client
+import json
 import re
 import socket
 from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from apps.cluster.agent.drivers.values import Access, Answer, MemberReading, RefusedError, count_of, text_from
+from apps.cluster.agent.drivers.connection import ANSWER_WITHIN_S, Call
+from apps.cluster.agent.drivers.values import (
+    Access,
+    Answer,
+    MemberReading,
+    RefusedError,
+    Told,
+    count_of,
+    text_from,
+)
 from apps.cluster.agent.drivers.web import Web, basic_login
 
 MEMBERS_MAX: Final = 50
@@ -24,7 +36,9 @@ TOLD: Final = (
 SHARDS: Final = f"/jolokia/read/org.opendaylight.controller:Category=Shards,*/{','.join(TOLD)}"
 ALLOWED: Final = re.compile(re.escape(f"GET {SHARDS}"))
 MAKE_LEADER: Final = "/rests/operations/cluster-admin:make-leader-local"
-MOVES: Final = re.compile(f"{ALLOWED.pattern}|POST {MAKE_LEADER}")
+MOVES: Final = re.compile(f"POST {MAKE_LEADER}")
+MOVES_WITHIN_S: Final = 60.0  # the controller's limit for one shard
+AWAITED_S: Final = 15.0  # for a shard's result; the default election timeout is 10 s
 CUT_EFFECT: Final = (
     "OpenDaylight's split-brain resolver restarts members that do not reach each other, "
     "about 10 s after the cut and again for as long as it lasts."
@@ -43,17 +57,57 @@ def ask(connected: socket.socket, url: str, access: Access) -> Mapping[str, Any]
     return {**{name: default.get(name) for name in TOLD}, "shards": shards}
 
 
-def move(connected: socket.socket, url: str, access: Access, member_id: str) -> Mapping[str, Any]:
-    """Make the member that is asked the leader of all its shards."""
-    web = Web(connected, url, MOVES, {**basic_login(access), "Content-Type": "application/json"})
-    for shard in (_shard_of(bean["ShardName"]) for bean in _beans(web) if _leader_of(bean) != member_id):
-        name, _, store = shard.rpartition("-")
-        status, _ = web.ask("POST", MAKE_LEADER, {"input": {"shard-name": name, "data-store-type": store}})
-        if status not in (http.client.OK, http.client.NO_CONTENT):
-            raise RefusedError(
-                f"the transfer of {shard} failed (HTTP status {status}): it needs RESTCONF and an administrator's login"
-            )
-    return {}
+def move(call: Call, url: str, access: Access, member_id: str) -> Told:
+    """Make the member that is asked the leader of all its shards.
+
+    Each request returns only after its shard's election, so all are sent at once, and a slow one holds up no other.
+    """
+    told = call(lambda connected: ask(connected, url, access), ANSWER_WITHIN_S)
+    if isinstance(told, str):
+        return told
+    shards = [shard for shard, leader in told["shards"].items() if leader != member_id][:SHARDS_MAX]
+
+    def request(shard: str) -> Told:
+        return call(lambda connected: _shard_move(connected, url, access, shard), AWAITED_S + ANSWER_WITHIN_S)
+
+    failed: dict[str, list[str]] = {}
+    with ThreadPoolExecutor(len(shards) or 1) as pool:
+        for shard, result in zip(shards, pool.map(request, shards), strict=True):
+            if isinstance(result, str):
+                failed.setdefault(result, []).append(shard)
+    return (
+        "; ".join(f"the transfer of {', '.join(names)} failed: {why}" for why, names in failed.items()) or {}
+    )
+
+
+def _shard_move(connected: socket.socket, url: str, access: Access, shard: str) -> Mapping[str, Any]:
+    headers = {**basic_login(access), "Content-Type": "application/json", "Accept": "application/json"}
+    name, _, store = shard.rpartition("-")
+    connected.settimeout(AWAITED_S)
+    try:
+        status, content = Web(connected, url, MOVES, headers).ask(
+            "POST", MAKE_LEADER, {"input": {"shard-name": name, "data-store-type": store}}
+        )
+    except TimeoutError:  # the controller goes on, and the repair's verification has the result
+        return {}
+    if status in (http.client.OK, http.client.NO_CONTENT):
+        return {}
+    if status in (http.client.UNAUTHORIZED, http.client.FORBIDDEN):
+        raise RefusedError(f"it needs an administrator's login (HTTP status {status})")
+    if reason := _error_of(content):
+        raise RefusedError(f"the controller reports: {reason}")
+    advice = "install RESTCONF" if status == http.client.NOT_FOUND else "check the controller's log"
+    raise RefusedError(f"HTTP status {status}: {advice}")
+
+
+def _error_of(content: bytes) -> str:
+    """Return the message of a RESTCONF error (RFC 8040, section 7.1), with its cause; empty for other content."""
+    with suppress(ValueError, LookupError, TypeError, AttributeError):
+        body = json.loads(content)
+        error = (body.get("ietf-restconf:errors") or body["errors"])["error"][0]
+        parts = (str(error.get(name) or "").partition("\n")[0] for name in ("error-message", "error-info"))
+        return ": ".join(filter(None, parts))[:300]
+    return ""
 
 
 def answer(url: str, told: Mapping[str, Any]) -> Answer:
