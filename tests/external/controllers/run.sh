@@ -5,7 +5,7 @@
 #   ONLY      a pytest -k expression
 #   RECORD    1 rewrites tests/unit/cluster/recorded/
 set -eu
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 export CONTROLLERS="$PWD/.venv/controllers"
 ETCD_VERSIONS='3.6.17 3.7.4'
 PLUGIN=org.apache.maven.plugins:maven-dependency-plugin:3.8.1
@@ -53,6 +53,7 @@ for version in $ETCD_VERSIONS; do
     # Status 5 means that ONLY selects none of these.
     PATH="$CONTROLLERS/etcd-$version:$PATH" $PYTEST -k "${ONLY:-}" tests/external/controllers/test_etcd.py \
         tests/device/cluster/agent/test_prepared_relays.py tests/device/cluster/test_store_lifetime.py \
+        tests/unit/cluster/agent/test_restored_versions.py \
         tests/device/cluster/test_deployed_clusters.py::test_the_life_of_an_etcd_cluster ||
         [ $? -eq 5 ] || failed="$failed, etcd $version"
 done
