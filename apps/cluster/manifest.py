@@ -173,8 +173,9 @@ MANIFEST = AppManifest(
             5,
             10,
             PAGE,
-            description="The direct path between two members has failed, and their agents relay its traffic. "
-            "Clients are not affected. Repair the link.",
+            description="Traffic between two members goes through a third, because their direct path failed or "
+            "dropped large packets. Repair the link. Then remove the relay on the cluster's page, unless it is a "
+            "prepared one.",
         ),
         "cluster.writes_failing": AlarmKind(
             "Cluster accepts no writes",

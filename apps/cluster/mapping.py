@@ -146,6 +146,17 @@ def detour_reports(cluster: Cluster, now: datetime | None) -> dict[str, DetourRe
     }
 
 
+def lasting_detour_reports(cluster: Cluster, now: datetime) -> dict[str, DetourReport]:
+    """Return the fresh reports, and the detours that stopped agents have left on hosts whose members respond."""
+    responding = {row.name for row in cluster.members.all() if not row.problem}
+    left = {
+        name: DetourReport(active=report.active)
+        for name, report in detour_reports(cluster, None).items()
+        if name in responding
+    }
+    return left | detour_reports(cluster, now)
+
+
 def observations_of(cluster: Cluster, now: datetime) -> Observations:
     """Return the observations behind ``snapshot_of``."""
     rows, tells_leader = cluster.members.all(), ADAPTERS[cluster.kind].tells_leader
@@ -160,7 +171,8 @@ def observations_of(cluster: Cluster, now: datetime) -> Observations:
             (row.name, peer): heard for row in rows if not row.problem for peer, heard in row.hears.items()
         },
         cut_effect=ADAPTERS[cluster.kind].cut_effect,
-        detours=detour_reports(cluster, now),
+        detours=lasting_detour_reports(cluster, now),
+        relays_in_force=relays_in_force(cluster, now) if cluster.relays else {},
     )
 
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from apps.cluster.engine.detours import DetourReport
 from apps.cluster.engine.diagnosis import diagnose, from_to, listed, worst_first
-from apps.cluster.engine.incidents import detour_findings, lost_quorum, partial_partition
+from apps.cluster.engine.incidents import lost_quorum, partial_partition, relay_findings
 from apps.cluster.engine.prediction import WORKING, is_linked
 from apps.cluster.engine.recurrence import WINDOW_S, Past
 from apps.cluster.engine.repair_results import RELAY_PORT
@@ -53,6 +53,7 @@ class Observations:
         hears: (responding member, peer) -> whether it reports contact.
         cut_effect: what any cut does to this software; empty if only paths to the leader matter.
         detours: the reports on prepared relays.
+        relays_in_force: like ``relays``, with those that are still being set up.
     """
 
     probes: Probes
@@ -66,13 +67,14 @@ class Observations:
     hears: Mapping[Pair, bool] = field(default_factory=dict)
     cut_effect: str = ""
     detours: Mapping[str, DetourReport] = field(default_factory=dict)
+    relays_in_force: Mapping[Pair, str] = field(default_factory=dict)
 
 
 def assess(snapshot: Snapshot, seen: Observations, past: Past, now_s: float) -> tuple[Finding, ...]:
     """Return all findings, worst first, each with its evidence."""
     findings = [
         *_split_brain(seen.strays),
-        *detour_findings(snapshot, seen.detours),
+        *relay_findings(snapshot, seen.detours, seen.relays_in_force),
         *_without_symptoms(
             snapshot, seen, [*_probe_findings(snapshot, seen), *diagnose(snapshot, past, now_s)]
         ),
@@ -210,8 +212,9 @@ def _member_evidence(snapshot: Snapshot, seen: Observations, finding: Finding) -
             EvidenceSource.MEMBER, _settings(snapshot), min(at for _, at in seen.statuses.values())
         )
         return
-    if finding.kind in (FindingKind.RELAYED_PATH, FindingKind.NO_DETOUR):
-        yield from _detour_evidence(seen, finding)
+    is_of_relays = finding.kind in (FindingKind.RELAYED_PATH, FindingKind.NO_DETOUR)
+    if is_of_relays and (probed := [*_detour_evidence(seen, finding)]):
+        yield from probed
         return
     groups = defaultdict(list)
     for name in snapshot.names if finding.is_urgent or not finding.members else finding.members:
@@ -231,7 +234,8 @@ def _detour_evidence(seen: Observations, finding: Finding) -> Iterator[Evidence]
         if (report := seen.detours.get(name)) and name in seen.probed_at_s:
             for peer, hubs in report.working.items():
                 if peer in report.active:
-                    result = f"failed on the direct path, and now go through {report.active[peer]}"
+                    how = "were lost at full size" if peer in report.drops_large else "failed"
+                    result = f"{how} on the direct path, and now go through {report.active[peer]}"
                 elif finding.kind is FindingKind.NO_DETOUR and hubs and not any(hubs.values()):
                     result = f"fail through {listed([*hubs])}"
                 else:

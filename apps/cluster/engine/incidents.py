@@ -68,15 +68,20 @@ def active_detours(reports: Mapping[str, DetourReport]) -> dict[Pair, str]:
     }
 
 
-def detour_findings(snapshot: Snapshot, reports: Mapping[str, DetourReport]) -> Iterator[Finding]:
-    """Yield the detours in use; if there are none and all members run, the links that have no working detour."""
-    if active := active_detours(reports):
-        routes = listed([f"between {listed(link)} through {hub}" for link, hub in active.items()])
-        says = (
-            f"A direct path has failed, so agents relay traffic {routes}. "
-            "Check the link. They return to it automatically once it has been stable for a while."
-        )
-        yield Finding(FindingKind.RELAYED_PATH, _members_of(snapshot, [*active]), (), says, False, False)
+def relay_findings(
+    snapshot: Snapshot, reports: Mapping[str, DetourReport], relays: Mapping[Pair, str]
+) -> Iterator[Finding]:
+    """Yield the relayed links; if there are none and all members run, the links that have no working detour.
+
+    Args:
+        relays: those of the portal that are in force, as (from, to) -> the forwarding member.
+    """
+    active = active_detours(reports)
+    fixed = {(min(pair), max(pair)): hub for pair, hub in sorted(relays.items(), reverse=True)}
+    if active or fixed:
+        says = " ".join([*_detour_words(active, reports), *_relay_words(fixed)])
+        members = _members_of(snapshot, [*active, *fixed])
+        yield Finding(FindingKind.RELAYED_PATH, members, (), says, False, False)
         return
     links = sorted(
         {
@@ -89,9 +94,28 @@ def detour_findings(snapshot: Snapshot, reports: Mapping[str, DetourReport]) -> 
     if links and all(member.is_answering for member in snapshot.members):
         says = (
             f"No prepared relay works {listed([f'between {listed(link)}' for link in links])}. Check that all agents "
-            f"are current, and that firewalls allow UDP {RELAY_PORT} and forwarding between the interfaces nfvrelay*."
+            f"are current, and that firewalls allow UDP {RELAY_PORT}, also in full-size packets, and forwarding "
+            "between the interfaces nfvrelay*."
         )
         yield Finding(FindingKind.NO_DETOUR, _members_of(snapshot, links), (), says, False, False)
+
+
+def _detour_words(active: Mapping[Pair, str], reports: Mapping[str, DetourReport]) -> Iterator[str]:
+    if active:
+        is_size = any(peer in one.drops_large for one in reports.values() for peer in one.active)
+        fault, advice = ("drops large packets", "its MTU") if is_size else ("has failed", "the link")
+        yield f"A direct path {fault}, so agents relay traffic {_routes(active)}. Check {advice}."
+        yield "They return to it automatically once it has been stable for a while."
+
+
+def _relay_words(fixed: Mapping[Pair, str]) -> Iterator[str]:
+    if fixed:
+        yield f"The portal's relay carries traffic {_routes(fixed)}."
+        yield "The direct path is not probed meanwhile: repair it, and then remove the relay."
+
+
+def _routes(hubs: Mapping[Pair, str]) -> str:
+    return listed([f"between {listed(link)} through {hub}" for link, hub in sorted(hubs.items())])
 
 
 def _members_of(snapshot: Snapshot, links: Sequence[Pair]) -> tuple[str, ...]:

@@ -28,7 +28,7 @@ from apps.cluster.engine.values import Finding, FindingKind, Pair, PathState, Sn
 from apps.cluster.mapping import (
     SWITCH_ROLE,
     control_wiring,
-    detour_reports,
+    lasting_detour_reports,
     observations_of,
     past_of,
     protected_routes,
@@ -148,7 +148,7 @@ class ClusterLine:
     @property
     def relays(self) -> list[list[str]]:
         """The portal's relays and the detours in use, each as two members and the one that forwards."""
-        detours = active_detours(detour_reports(self.cluster, timezone.now()))
+        detours = active_detours(lasting_detour_reports(self.cluster, timezone.now()))
         return [*self.cluster.relays, *([*link, hub] for link, hub in detours.items())]
 
     @property

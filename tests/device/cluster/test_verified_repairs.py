@@ -7,6 +7,7 @@ import pytest
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.selectors import ClusterLine
 from nfvportal.datapath.linux.commands import find_program
+from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
 from tests.device.cluster.etcd_bed import Bed, etcd_bed
 from tests.support.examples import repetitions
@@ -120,6 +121,13 @@ def test_repairs_bypass_a_filter(kind: RepairKind, match: str) -> None:
         result = repair(bed, kind)
         assert result["outcome"] == "verified", result
         assert bed.writable(size_bytes=20_000) == {*bed.hosts}
+        if kind is RepairKind.RELAY:
+            alarms = Alarm.objects.filter(kind="cluster.link_relayed", lasts=True)
+            bed.until(lambda line: line.state == "degraded" and alarms.exists(), "the relay has its alarm")
+            assert f"through {hub}. The direct path is not probed" in alarms.get().words
+            bed.heal()
+            session_client("operator").delete(f"/api/v1/cluster/clusters/{bed.cluster.pk}/relays/")
+            bed.until(lambda _: not alarms.exists(), "the alarm ends with the relay")
 
 
 def test_a_relay_does_not_bypass_the_firewall_of_a_member() -> None:

@@ -1,6 +1,5 @@
 """A healthy cluster on a saturated machine is never relayed."""
 
-import json
 import os
 import subprocess
 import sys
@@ -11,7 +10,7 @@ import pytest
 
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.specs import probe_port
-from tests.device.cluster.agent.relay_states import states
+from tests.device.cluster.agent.relay_states import reported_detours, states
 from tests.device.cluster.etcd_bed import etcd_bed
 from tests.external.controllers.beds import needs_controllers
 
@@ -32,8 +31,5 @@ def test_ten_busy_minutes_start_no_relay():
                 assert bed.step().relays == []
                 time.sleep(1)
             bed.rule(f"udp dport {probe_port(bed.cluster)} drop")
-        samples = [
-            line for host in bed.hosts.values() for line in (host.folder / "samples").read_text().splitlines()
-        ]
-        assert len(samples) > HALF_S
-        assert [line for line in samples if json.loads(line)["detours"][0]["active"]] == []
+        assert sum((host.folder / "samples").read_text().count("\n") for host in bed.hosts.values()) > HALF_S
+        assert reported_detours(bed) == []

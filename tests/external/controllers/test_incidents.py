@@ -25,12 +25,14 @@ FAULTS = {
     "peer port": [f"{ONE_WAY} tcp dport 2550", "iifname {1} oifname {0} tcp dport 2550"],
     "the other way": ["iifname {1} oifname {0}"],
 }
-CUTS = [*zip(range(10), cycle([("m1", "m2"), ("m2", "m3"), ("m3", "m1")]), cycle(FAULTS), strict=False)]
+PAIRS = [("m1", "m2"), ("m2", "m3"), ("m3", "m1")]
+CUTS = [*zip(range(10), cycle(PAIRS), cycle(FAULTS), strict=False)]
+NO_LARGE_PACKETS = [f"{rule} ip length > 400" for rule in FAULTS["both ways"]]
 
 
-def cut(bed, pair, fault, *, has_portal=True):
+def cut(bed, pair, rules, *, has_portal=True):
     """Keep a fault for ``CUT_S``, and return when it began."""
-    bed.rule(*(f"{rule.format(*pair)} drop" for rule in FAULTS[fault]))
+    bed.rule(*(f"{rule.format(*pair)} drop" for rule in rules))
     started_s = time.monotonic()
     while time.monotonic() - started_s < CUT_S:
         if has_portal:
@@ -52,10 +54,26 @@ def test_opendaylight_does_not_notice_ten_cuts():
         assert len([leader for _, leader in line.shards if leader]) == 6
         before = leadership(bed)
         for number, pair, fault in CUTS:
-            started_s = cut(bed, pair, fault, has_portal=number % 2 == 0)
+            started_s = cut(bed, pair, FAULTS[fault], has_portal=number % 2 == 0)
             assert relayed(bed) == {pair, pair[::-1]}
             wait_until(lambda: not relayed(bed), "both ends return", every_s=0.5)
             print(f"{pair}, {fault}: longest pause {bed.longest_pause_s(started_s):.1f} s")
+            assert (bed.restarts, leadership(bed), bed.cluster.relays) == ([], before, [])
+
+
+def test_opendaylight_does_not_notice_the_loss_of_large_packets_on_any_link():
+    with etcd_bed(3, kind=OpenDaylightBed) as bed:
+        bed.register(kind="opendaylight", automatic=[RepairKind.RELAY])
+        before, alarms = leadership(bed), Alarm.objects.filter(lasts=True)
+        for pair in PAIRS:
+            bed.until(lambda line: states(line) == ["working"] * 3, "all detours work")
+            started_s = cut(bed, pair, NO_LARGE_PACKETS)
+            assert relayed(bed) == {pair, pair[::-1]}
+            assert [(one.kind, "drops large packets" in one.words) for one in alarms.all()] == [
+                ("cluster.link_relayed", True)
+            ]
+            wait_until(lambda: not relayed(bed), "both ends return", every_s=0.5)
+            print(f"{pair}: longest pause {bed.longest_pause_s(started_s):.1f} s")
             assert (bed.restarts, leadership(bed), bed.cluster.relays) == ([], before, [])
 
 
@@ -65,7 +83,7 @@ def test_without_a_repair_each_cut_of_opendaylight_is_one_incident():
         for _, pair, fault in CUTS:
             bed.until(lambda line: line.state == "up", "it is healthy")
             bed.restarts.clear()
-            started_s = cut(bed, pair, fault)
+            started_s = cut(bed, pair, FAULTS[fault])
             line, alarms = bed.seen[-1], [*Alarm.objects.filter(lasts=True).values_list("kind", flat=True)]
             restarts = [*bed.restarts]
             pause = f"{bed.longest_pause_s(started_s):.1f} s" if bed.recovers(70) else "over 90 s"
@@ -107,6 +125,6 @@ def test_atomix_is_diagnosed_and_then_relayed():
         bed.until(lambda line: line.state == "up", "it has recovered")
         Cluster.objects.update(automatic=[RepairKind.RELAY])
         bed.until(lambda line: states(line) == ["working"] * 3, "all detours work")
-        started_s = cut(bed, ("m2", "m3"), "both ways")
+        started_s = cut(bed, ("m2", "m3"), FAULTS["both ways"])
         assert relayed(bed) == {("m2", "m3"), ("m3", "m2")}
         print(f"longest pause {bed.longest_pause_s(started_s):.1f} s")

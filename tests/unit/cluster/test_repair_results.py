@@ -72,7 +72,7 @@ def test_only_a_write_after_the_repair_confirms_it(cluster: Cluster) -> None:
     for report in (RepairReport(number - 1, ""), RepairReport(number), RepairReport(number, "timed out")):
         reports_set(cluster, is_cut=False, second=report)
         line = advanced()
-        assert (line.state, line.last_repair.outcome) == ("up", "verifying")
+        assert (line.state, line.last_repair.outcome) == ("degraded", "verifying")
     reports_set(cluster, is_cut=False, second=RepairReport(number, ""))
     assert advanced().last_repair.message.endswith("Not tested: ctl-1, ctl-3, ctl-4 and ctl-5.")
     assert "verify" not in member_spec(Device.objects.get(name="ctl-2"))
@@ -136,9 +136,9 @@ def test_a_missing_write_result_is_awaited(
 def test_a_relay_that_breaks_later_is_named(cluster: Cluster) -> None:
     reports_set(cluster, is_cut=True)
     relay()
-    assert "relay" not in advanced().sentence, "it is still being set up"
+    assert "is failing" not in advanced().sentence, "it is still being set up"
     reports_set(cluster, is_cut=False)
-    assert advanced().state == "up"
+    assert advanced().state == "degraded"
     reports_set(cluster, is_cut=True)
     line = advanced()
     assert "through ctl-3 is failing: check that firewalls allow UDP 4799" in line.sentence

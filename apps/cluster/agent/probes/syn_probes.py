@@ -18,6 +18,7 @@ ATTEMPTS: Final = 8
 ATTEMPT_EVERY_S: Final = 0.2
 IP_PMTUDISC_DO: Final = 2
 HEADERS_BYTES: Final = 40
+SMALL_BYTES: Final = HEADERS_BYTES + 2  # shows whether SYNs with data pass at all
 TIMESTAMPS_BYTES: Final = 12
 MAX_PACKET_BYTES: Final = 9_000
 SYN: Final = 0x02
@@ -50,7 +51,7 @@ def port_probe(peer: Endpoint) -> Handshake:
                 done = pending.unregister(ready[0][0].fileobj).data
                 error = done.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
                 if not error:
-                    return Handshake(PortState.OPEN, done.getsockname()[0], _packet_bytes(done))
+                    return Handshake(PortState.OPEN, done.getsockname()[0], full_packet_bytes(done))
                 state = PortState.REFUSED if error == errno.ECONNREFUSED else PortState.UNREACHABLE
     return Handshake(state)
 
@@ -63,7 +64,7 @@ def probe_socket() -> socket.socket:
     return opened
 
 
-def _packet_bytes(connected: socket.socket) -> int:
+def full_packet_bytes(connected: socket.socket) -> int:
     """Return the size of a full packet, which reflects MSS clamping and the known path MTU."""
     options = connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 8)[TCPI_OPTIONS]
     headers_bytes = HEADERS_BYTES + (TIMESTAMPS_BYTES if options & TCPI_OPT_TIMESTAMPS else 0)
@@ -81,11 +82,11 @@ def size_probe(local: str, peer: Endpoint, size_bytes: int) -> bool | None:
             return True
         # Alternate the sizes, so that an outage that begins or ends meanwhile is not taken for a size limit.
         for _ in range(ATTEMPTS // 4):
-            if not _is_acknowledged(local, peer, HEADERS_BYTES + 2, ATTEMPTS // 2):
+            if not _is_acknowledged(local, peer, SMALL_BYTES, ATTEMPTS // 2):
                 return None
             if _is_acknowledged(local, peer, size_bytes, 2):
                 return True
-        if _is_acknowledged(local, peer, HEADERS_BYTES + 2, ATTEMPTS // 2):
+        if _is_acknowledged(local, peer, SMALL_BYTES, ATTEMPTS // 2):
             return False
     return None
 
@@ -107,7 +108,7 @@ def _is_acknowledged(local: str, peer: Endpoint, size_bytes: int, attempts: int)
             while raw.recv(1):  # other traffic, queued before the filter was attached
                 pass
         raw.settimeout(ATTEMPT_EVERY_S)
-        segment = _syn(own, peer, size_bytes - HEADERS_BYTES)
+        segment = padded_syn(own, peer, size_bytes - HEADERS_BYTES, secrets.randbits(32))
         for _ in range(attempts):
             with suppress(PermissionError):  # dropped by this host's firewall
                 raw.send(segment)
@@ -128,8 +129,9 @@ def _only_to(port: int) -> bytes:
     )
 
 
-def _syn(own: Endpoint, peer: Endpoint, padding_bytes: int) -> bytes:
-    fields = own[1], peer[1], secrets.randbits(32), 0, _TCP.size << 2, SYN, 0xFFFF
+def padded_syn(own: Endpoint, peer: Endpoint, padding_bytes: int, sequence_number: int) -> bytes:
+    """Return a TCP segment."""
+    fields = own[1], peer[1], sequence_number, 0, _TCP.size << 2, SYN, 0xFFFF
     addresses = socket.inet_aton(own[0]) + socket.inet_aton(peer[0])
     # A number modulo 0xFFFF is the one's complement sum of its 16-bit words; zero padding adds nothing to it.
     total = (

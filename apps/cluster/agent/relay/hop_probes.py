@@ -16,7 +16,8 @@ from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
 
 ETH_P_IP: Final = 0x0800
 DISCARD_PORT: Final = 9
-IP_HEADER: Final = struct.Struct("!BxH4xBBH4s4s")
+IP_HEADER: Final = struct.Struct("!BxH2xHBBH4s4s")
+_DONT_FRAGMENT: Final = 0x4000
 _BODY: Final = struct.Struct("!HHH2x4s")  # a UDP header and the address of the probed member
 _SIZE_BYTES: Final = IP_HEADER.size + _BODY.size
 _ONLY_PROBES: Final = assembled(
@@ -55,8 +56,8 @@ def hops_probe(
 
 
 def ip_header(source: str, destination: str, protocol: int, payload_bytes: int) -> bytes:
-    """Return an IPv4 header for a packet socket."""
-    fields = 0x45, IP_HEADER.size + payload_bytes, 8, protocol
+    """Return an IPv4 header that forbids fragmentation."""
+    fields = 0x45, IP_HEADER.size + payload_bytes, _DONT_FRAGMENT, 64, protocol
     ends = socket.inet_aton(source), socket.inet_aton(destination)
     return IP_HEADER.pack(*fields, -int.from_bytes(IP_HEADER.pack(*fields, 0, *ends)) % 0xFFFF, *ends)
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from apps.cluster.agent.probes.peer_connections import stalled_reset
-from apps.cluster.agent.probes.syn_probes import probe_socket
+from apps.cluster.agent.probes.syn_probes import SMALL_BYTES, Endpoint, full_packet_bytes, probe_socket
 from apps.cluster.agent.relay.detour_requests import Requests
 from apps.cluster.agent.relay.prepared_routes import (
     PORTS_PER_PATH,
@@ -24,6 +24,7 @@ from apps.cluster.agent.relay.prepared_routes import (
     active_routes_change,
     meshes_apply,
 )
+from apps.cluster.agent.relay.size_probes import SizeProbes
 from apps.cluster.engine.detours import DIRECT, ROUND_S, Detour, DetourReport
 from nfvportal.agent.role import RoleContext
 from nfvportal.common.errors import InvalidInputError
@@ -108,9 +109,12 @@ class _Runner:
             try:
                 self.is_outdated, self._routes = False, active_routes(self._mesh)
                 self._detours = self._detours or {peer: self._adopted(peer) for peer in self._mesh.peers}
-                with closing(Requests(self._mesh, self.spec.key)) as requests:
+                with (
+                    closing(Requests(self._mesh, self.spec.key)) as requests,
+                    closing(SizeProbes(self._mesh)) as sizes,
+                ):
                     while not self._closed.is_set() and not self.is_outdated:
-                        self._round(requests)
+                        self._round(requests, sizes)
             except Exception as error:  # a thread that ended would leave its last report standing
                 logger.warning("the prepared relays of cluster %d failed: %s", self._mesh.number, error)
                 self.report = DetourReport(error=str(error))
@@ -123,7 +127,7 @@ class _Runner:
         hubs = [hub for hub in self._mesh.peers if hub != peer]
         return Detour(hubs, self._routes[peer] if self._routes.get(peer) in hubs else DIRECT)
 
-    def _round(self, requests: Requests) -> None:
+    def _round(self, requests: Requests, sizes: SizeProbes) -> None:
         names, ports = self.spec.names, self._ports.get(self._mesh.number, {})
         for peer, hub in requests.received():
             if peer in self._detours:  # a new member may know this one first
@@ -149,8 +153,11 @@ class _Runner:
                 for peer in probed
             },
             {names[peer]: names[hub] for peer, hub in self._routes.items()},
+            drops_large=tuple(
+                names[peer] for peer in probed if self._detours[peer].sizes(DIRECT).drops_large
+            ),
         )
-        self._collect(time.monotonic() + ROUND_S)
+        self._collect(time.monotonic() + ROUND_S, sizes)
 
     def _routes_set(self, routes: dict[str, str]) -> None:
         before, names = self._routes, self.spec.names
@@ -181,16 +188,33 @@ class _Runner:
                 return
         probe.close()
 
-    def _collect(self, until_s: float) -> None:
-        """Close each probe when it gets a response, before the kernel completes the handshake."""
+    def _collect(self, until_s: float, sizes: SizeProbes) -> None:
+        """Close each probe when it gets a response, before the kernel completes the handshake. A size probe follows."""
         while ready := self._pending.select(until_s - time.monotonic()):
             for key, _ in ready:
                 detour, path, sent_in, probe = key.data
                 error = probe.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
                 if error in (0, errno.ECONNREFUSED):
                     detour.note(path, sent_in, is_open=not error)
+                # After a later response, the size probe could disturb the next handshake from this port.
+                ends = _ends(probe) if not error and sent_in == detour.round else None
                 self._end(key)
+                if ends:
+                    self._probe_size(sizes, path, *ends)
+
+    def _probe_size(self, sizes: SizeProbes, path: str, port: int, peer: Endpoint, full_bytes: int) -> None:
+        for sender, hub, size_bytes in sizes.acknowledged():
+            self._detours[sender].sizes(hub).acknowledge(is_large=size_bytes > SMALL_BYTES)
+        is_large = self._detours[peer[0]].sizes(path).begin_probe()
+        sizes.send(path, port, peer, full_bytes if is_large else SMALL_BYTES)
 
     def _end(self, key: selectors.SelectorKey) -> None:
         self._pending.unregister(key.fileobj)
         key.data[-1].close()
+
+
+def _ends(probe: socket.socket) -> tuple[int, Endpoint, int] | None:
+    """Return the source port, the peer and the full packet size of a handshake, unless it was reset meanwhile."""
+    with suppress(OSError):
+        return probe.getsockname()[1], probe.getpeername(), full_packet_bytes(probe)
+    return None

@@ -133,6 +133,8 @@ def _rules(mesh: Mesh) -> Iterator[str]:
                 yield f"priority {_PROBES} {probes} lookup {mesh.table(mesh.members.index(hub))}"
             else:
                 yield f"priority {_EXEMPT} {probes} goto {_END}"
+    # For ``size_probes.py``: the kernel routes a packet with its own IP header as protocol 255.
+    yield f"priority {_PROBES} oif {mesh.interface} ipproto 255 lookup {mesh.table(_FORWARD_TABLE)}"
     # TCP and UDP, by number since /etc/protocols may be missing.
     # Not all protocols: under strict reverse-path filtering, ARP on the direct path would then fail for good.
     for protocol in (6, 17):

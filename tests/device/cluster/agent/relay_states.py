@@ -1,5 +1,7 @@
 """Reads the state of prepared relays."""
 
+import json
+
 
 def relayed(bed):
     """Return the pairs whose TCP traffic the kernels send into a tunnel."""
@@ -13,3 +15,11 @@ def relayed(bed):
 
 def states(line):
     return sorted(one.state for one in line.detours)
+
+
+def reported_detours(bed):
+    """Return every report of the agents that has a detour in use."""
+    samples = (
+        line for host in bed.hosts.values() for line in (host.folder / "samples").read_text().split("\n")[:-1]
+    )
+    return [report for line in samples if (report := json.loads(line)["detours"][0])["active"]]

@@ -1,14 +1,18 @@
 """Prepared relays on real etcd members. The agents get one spec, and then work without a portal."""
 
-import time
+import re
 
 import pytest
+from django.utils import timezone
 
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import FindingKind
+from apps.cluster.mapping import FRESH_FOR
 from apps.cluster.models import Cluster
+from apps.cluster.services.readings import clusters_read
+from apps.cluster.specs import probe_port
 from nfvportal.portal.alarms.models import Alarm
-from tests.device.cluster.agent.relay_states import relayed, states
+from tests.device.cluster.agent.relay_states import relayed, reported_detours, states
 from tests.device.cluster.etcd_bed import etcd_bed
 from tests.support.people import session_client
 from tests.support.waiting import wait_until
@@ -17,6 +21,8 @@ pytestmark = pytest.mark.django_db
 NO_FORWARDING = (
     "add table ip host; add chain ip host forward { type filter hook forward priority 0; policy drop; }"
 )
+STATEFUL = "table ip host { chain in { type filter hook input priority 0; ct state invalid drop; }; }"
+LARGE = "ip length > 1200"
 
 
 def test_agents_bypass_a_cut_by_themselves():
@@ -38,12 +44,7 @@ def test_agents_bypass_a_cut_by_themselves():
         )
         bed.until(lambda line: states(line) == ["working"] * 3, "all detours work")
 
-        bed.rule(f"udp dport {4800 + bed.cluster.pk % 200} drop")
-        time.sleep(3)
-        assert relayed(bed) == set(), "lost UDP probes start no relay"
-
         # Only the follower's probes meet this fault, and only the leader's route can bypass it.
-        bed.heal()
         bed.rule(f"iifname {leader} oifname {follower} tcp sport 2380 drop")
         pair = {(leader, follower), (follower, leader)}
         wait_until(lambda: relayed(bed) == pair, "both ends switch")
@@ -63,11 +64,82 @@ def test_agents_bypass_a_cut_by_themselves():
         assert bed.writable(size_bytes=100_000, timeout_s=10) == {*bed.hosts}
 
         bed.heal()
-        wait_until(lambda: not relayed(bed), "both ends return", every_s=0.5)
-        bed.until_writable()
         Cluster.objects.update(prepares_relays=False)
         bed.specs_send()
         wait_until(
             lambda: all(len(bed.run(name, "ip", "rule").splitlines()) == 3 for name in bed.hosts),
             "no rule is left",
         )
+        bed.until_writable()
+
+
+def assert_stays_direct(bed, start, end, why):
+    """Wait for twice the probes that a verdict takes; each round has a handshake and a padded SYN."""
+    bed.run(
+        "router",
+        "nft",
+        f"insert rule ip bed forward iifname {start} oifname {end} tcp sport 61000-64999 tcp flags syn counter",
+    )
+
+    def count():
+        return int(re.search(r"packets (\d+)", bed.run("router", "nft", "list chain ip bed forward"))[1])
+
+    wait_until(lambda: count() > 2 * 2 * 7, "enough probes were sent", every_s=0.5)
+    assert (relayed(bed), reported_detours(bed)) == (set(), []), why
+    bed.heal()
+
+
+def mtu_set(bed, name, verb):
+    """Make the router report a smaller MTU towards a host, or stop that."""
+    bed.run("router", "ip", "route", verb, bed.hosts[name].address, "dev", name, "mtu", "lock", "1200")
+
+
+def test_agents_bypass_the_loss_of_large_packets_and_nothing_that_resembles_it():
+    with etcd_bed(3) as bed:
+        for name in bed.hosts:
+            bed.run(name, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
+            bed.run(name, "nft", STATEFUL)
+        bed.register(automatic=[RepairKind.RELAY])
+        leader, follower, _ = bed.roles()
+        bed.until(lambda line: states(line) == ["working"] * 3, "all detours work")
+        no_udp_probes = f"udp dport {probe_port(bed.cluster)} drop"
+
+        bed.rule(no_udp_probes)
+        assert_stays_direct(bed, leader, follower, "the UDP probes are blocked")
+        bed.drop(leader, follower, "tcp flags syn ip length != 60")
+        assert_stays_direct(bed, leader, follower, "a firewall drops every SYN with data")
+        bed.rule("tcp flags & syn == syn tcp option maxseg size set 1160")
+        bed.drop(leader, follower, LARGE)
+        assert_stays_direct(bed, leader, follower, "the MSS is clamped to a small MTU")
+        mtu_set(bed, follower, "add")
+        assert_stays_direct(bed, leader, follower, "path MTU discovery finds a small MTU")
+        assert "mtu 1200" in bed.run(leader, "ip", "route", "get", bed.hosts[follower].address)
+        mtu_set(bed, follower, "delete")
+        for name in bed.hosts:
+            bed.run(name, "ip", "route", "flush", "cache")
+        bed.rule(f"{LARGE} drop")
+        bed.until(lambda line: states(line) == ["failing"] * 3, "the detours drop large packets too")
+        assert_stays_direct(bed, leader, follower, "no detour is better")
+        bed.until(lambda line: states(line) == ["working"] * 3, "all detours work again")
+
+        # In one direction only, and without steps of the portal.
+        bed.rule(no_udp_probes, f"iifname {leader} oifname {follower} {LARGE} drop")
+        pair = {(leader, follower), (follower, leader)}
+        wait_until(lambda: relayed(bed) == pair, "both ends switch")
+        wait_until(lambda: bed.writable(100_000, timeout_s=10) == {*bed.hosts}, "large writes succeed")
+        alarms = Alarm.objects.filter(
+            kind="cluster.link_relayed", lasts=True, words__contains="drops large packets"
+        )
+        bed.until(lambda line: line.state == "degraded" and alarms.exists(), "the alarm names the cause")
+        assert bed.cluster.relays == []
+
+        bed.muted = {leader, follower}
+        bed.cluster.reports.filter(device__name__in=bed.muted).update(at=timezone.now() - FRESH_FOR)
+        clusters_read()
+        assert Alarm.objects.filter(kind="cluster.link_relayed", lasts=True), "routes outlast their agents"
+        bed.muted = set()
+
+        mtu_set(bed, follower, "add")
+        wait_until(lambda: not relayed(bed), "both return once the router reports the MTU", every_s=0.5)
+        wait_until(lambda: bed.writable(100_000, timeout_s=10) == {*bed.hosts}, "large writes still succeed")
+        bed.until(lambda _: not alarms.exists(), "the alarm ends")
