@@ -69,6 +69,8 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
 # The same for ``vm``.
 VM_TOOLS = {
     "qemu-system-x86_64": ("qemu-system-x86", "no virtual machine starts"),
+    "qemu-system-aarch64": ("qemu-system-arm", "the Arm machine does not start"),
+    "qemu-aarch64-static": ("qemu-user-static", "the Arm image is not built"),
     "qemu-img": ("qemu-utils", "no virtual machine starts"),
     "mmdebstrap": ("mmdebstrap", "no image is built"),
     "mke2fs": ("e2fsprogs", "no image is built"),

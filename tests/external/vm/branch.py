@@ -43,6 +43,7 @@ PREINSTALLED: Final = (
     "dnsmasq-base",
     "python3-venv",
 )
+AGENT_PYTHON: Final = "/opt/nfvportal-agent/venv/bin/python"
 # The agent needs eight emulated minutes for this. ``test_standby.py`` lets it.
 INSTALL_NUMBA: Final = """
 mkdir -m 700 /opt/nfvportal-agent

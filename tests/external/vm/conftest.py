@@ -6,7 +6,7 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from tests.external.vm.branch import Branch, new_branch
-from tests.external.vm.images import RELEASES, Image, image_of
+from tests.external.vm.images import ARM64, RELEASES, Image, image_of
 from tests.external.vm.machine import KERNELS, Machine
 from tests.external.vm.network import RUNNING, Network, new_network
 from tests.external.vm.releases import _on
@@ -57,7 +57,7 @@ def unenrolled(image: Image) -> Iterator[Branch]:
 
 @pytest.fixture(scope="session")
 def shared_branch(image: Image) -> Iterator[Branch]:
-    with new_branch(image) as made:
+    with new_branch(image, has_numba=image.release.architecture == ARM64) as made:
         made.enrol()
         yield made
 

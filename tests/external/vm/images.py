@@ -9,6 +9,7 @@ import hashlib
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from importlib.metadata import version
@@ -20,10 +21,11 @@ from nfvportal.server.setup import CHECKOUT, VENV, pip_script
 CACHE: Final = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "nfvportal-vm"
 KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
 DISK_SIZE: Final = "12G"  # sparse
+ARM_CPU: Final = "cortex-a76"  # that of a Raspberry Pi 5
 
-# Added to Debian's base system, which is all packages of the priority "important".
+# Added to Debian's base system, which is all packages of the priority "important", beside the kernel.
 INSTALLED: Final = (
-    "linux-image-amd64", "apparmor", "dbus", "systemd-resolved", "openssh-server", "qemu-guest-agent", "sudo",
+    "apparmor", "dbus", "systemd-resolved", "openssh-server", "qemu-guest-agent", "sudo",
     "curl", "ca-certificates", "python3", "zstd",
 )  # fmt: skip
 # What apt can install in a machine.
@@ -36,15 +38,34 @@ CARDS: Final = ("lan0", "wan1", "wan2")
 
 
 @dataclass(frozen=True, slots=True)
+class Architecture:
+    name: str  # Debian's
+    machine: str  # that of Linux, QEMU and wheels
+    kernel_package: str
+
+
+X86_64: Final = Architecture("amd64", "x86_64", "linux-image-amd64")
+# Pages of 16 kB, as on a Raspberry Pi 5.
+ARM64: Final = Architecture("arm64", "aarch64", "linux-image-arm64-16k")
+
+
+@dataclass(frozen=True, slots=True)
 class Release:
     name: str
     codename: str
     python_version: str
+    architecture: Architecture = X86_64
+
+    @property
+    def installed(self) -> tuple[str, ...]:
+        return (self.architecture.kernel_package, *INSTALLED)
 
 
 DEBIAN_12: Final = Release("debian12", "bookworm", "3.11.2")
 DEBIAN_13: Final = Release("debian13", "trixie", "3.13.5")
 RELEASES: Final = (DEBIAN_12, DEBIAN_13)
+# Only for the scenarios that ask for it.
+DEBIAN_13_ARM: Final = replace(DEBIAN_13, name="arm64", architecture=ARM64)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +79,7 @@ class Image:
     wheels: Path
 
     def after(self, script: str) -> "Image":
-        """Return the image on whose disk a script has run. It runs natively, and starts no service."""
+        """Return the image on whose disk a script has run. It runs outside a machine, and starts no service."""
         folder = cached(
             f"{self.release.name}-disk",
             (self.packages.name, script),
@@ -127,7 +148,8 @@ mount -t tmpfs tmpfs "$0/run"
 mount --bind -o ro "$1" "$0/srv/packages"
 mount --bind -o ro "$3" "$0/srv/wheels"
 printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin "$0/usr/sbin/policy-rc.d"
-chroot "$0" env -i PATH=/usr/sbin:/usr/bin LANG=C.UTF-8 DEBIAN_FRONTEND=noninteractive sh -ec "$2"
+chroot "$0" env -i QEMU_CPU="${QEMU_CPU-}" PATH=/usr/sbin:/usr/bin LANG=C.UTF-8 DEBIAN_FRONTEND=noninteractive \
+    sh -ec "$2"
 rm "$0/usr/sbin/policy-rc.d"
 touch "$0/etc/.updated" "$0/var/.updated"
 """
@@ -137,7 +159,7 @@ def image_of(release: Release) -> Image:
     """Return the files of a release; build those that are not cached."""
     system = cached(
         f"{release.name}-system",
-        (release.codename, INSTALLED, FILES, INITRD_FILES, FINISH, DISK_SIZE),
+        (release.codename, release.installed, FILES, INITRD_FILES, FINISH, DISK_SIZE),
         lambda folder: _build_system(release, folder),
     )
     packages = cached(
@@ -178,6 +200,15 @@ def run(*command: str | Path, cwd: Path | None = None) -> str:
     return done.stdout
 
 
+def _unshared(release: Release) -> list[str | Path]:
+    """Return the start of a command that has mounts of its own, and can execute the release's programs."""
+    if release.architecture == X86_64:
+        return ["unshare", "--mount"]
+    # In a user namespace, only the owner of a PID namespace may mount /proc.
+    wrapper = Path(__file__).with_name("foreign_programs.py")
+    return [sys.executable, wrapper, "env", f"QEMU_CPU={ARM_CPU}", "unshare", "--mount", "--pid", "--fork"]
+
+
 def _sources(release: Release) -> list[str]:
     """Return the release's package sources, on the Debian mirrors that this machine uses."""
     lines = []
@@ -197,20 +228,21 @@ def _write(root: Path, files: dict[str, str]) -> None:
 def _build_system(release: Release, folder: Path) -> None:
     root, early = folder / "root", folder / "early"
     _write(early, INITRD_FILES)
+    foreign = (f"--architectures={release.architecture.name}", "--mode=unshare", "--skip=check/qemu")
     # mmdebstrap ignores this machine's apt configuration, which may name a proxy.
     access = run(
         "apt-config", "dump", "--no-empty", "Acquire::http", "Acquire::https", "Acquire::Check-Valid-Until"
     )
     run(
-        "unshare", "--mount", "mmdebstrap", "--variant=important", f"--include={','.join(INSTALLED)}",
+        *_unshared(release), "mmdebstrap", "--variant=important", f"--include={','.join(release.installed)}",
+        *(foreign if release.architecture != X86_64 else ()),
         *(f"--aptopt={line}" for line in access.splitlines()), f'--essential-hook=cp -r "{early}/." "$1"',
         release.codename, root, *_sources(release),
     )  # fmt: skip
     shutil.rmtree(early)
     _write(root, FILES)
     run(
-        "unshare",
-        "--mount",
+        *_unshared(release),
         "sh",
         "-ec",
         'mount -t proc proc "$0/proc"; chroot "$0" sh -ec "$1"',
@@ -226,8 +258,7 @@ def _run_on_disk(image: Image, script: str, folder: Path) -> None:
     root = folder / "root"
     run("cp", "-a", image.system / "root", root)
     run(
-        "unshare",
-        "--mount",
+        *_unshared(image.release),
         "--net",
         "--pid",
         "--fork",
@@ -262,6 +293,8 @@ def download_packages(
         (folder / name).mkdir(parents=True)
     (state / "sources.list").write_text("\n".join(_sources(release)))
     options = {
+        "APT::Architecture": release.architecture.name,
+        "APT::Architectures": release.architecture.name,
         "Dir::Etc::SourceList": state / "sources.list",
         "Dir::Etc::SourceParts": "-",
         "Dir::State::Lists": state / "lists",
@@ -284,6 +317,7 @@ def _download_wheels(release: Release, folder: Path) -> None:
     wanted = folder / "requirements.txt"
     run(
         VENV / "bin/uv", "pip", "compile", "--quiet", "--python-version", release.python_version, "--no-header",
+        "--python-platform", f"{release.architecture.machine}-manylinux_2_36",
         "--constraints", CHECKOUT / "requirements/base.txt", CHECKOUT / "pyproject.toml", "-o", wanted,
     )  # fmt: skip
     _pip_download(release, folder, "-r", wanted)
@@ -304,6 +338,7 @@ def _pip_download(release: Release, folder: Path, *wanted: str | Path) -> None:
     platforms = ["manylinux1", "manylinux2014", *(f"manylinux_2_{minor}" for minor in range(17, 37))]
     run(
         VENV / "bin/python", "-I", str(pip_script()), "download", "--quiet", "--no-deps", "--only-binary", ":all:",
-        "--python-version", release.python_version, *(f"--platform={name}_x86_64" for name in platforms),
+        "--python-version", release.python_version,
+        *(f"--platform={name}_{release.architecture.machine}" for name in platforms),
         *wanted, "--dest", folder,
     )  # fmt: skip

@@ -13,13 +13,18 @@ from typing import Final
 
 from nfvportal.server.setup import CHECKOUT
 from tests.external.vm.guest_agent import SOCKET_NAME, GuestAgent
-from tests.external.vm.images import Image, cached, mac_address, run, wheel_of
+from tests.external.vm.images import ARM64, ARM_CPU, X86_64, Image, cached, mac_address, run, wheel_of
 from tests.external.vm.namespaces import Namespace
 from tests.external.vm.waiting import PATIENCE_S, wait_for
 
-CPU_MODEL: Final = "Nehalem"  # the oldest that numpy runs on; wider vectors are slower to emulate
+# QEMU's options for the CPU and the board, and the serial console.
+BOARDS: Final = {
+    # The oldest that numpy runs on; wider vectors are slower to emulate.
+    X86_64: (("-cpu", "Nehalem"), "ttyS0"),
+    ARM64: (("-cpu", ARM_CPU, "-machine", "virt"), "ttyAMA0"),
+}
 KERNEL_OPTIONS: Final = (
-    "root=/dev/vda ro console=ttyS0 quiet "
+    "root=/dev/vda ro console={console} quiet "
     # On a busy machine, a service may need longer than the usual 90 s.
     "systemd.default_timeout_start_sec=900 "
     # These save a quarter of a boot. With fixed addresses, QEMU translates a library once, not for each process.
@@ -37,6 +42,7 @@ class Machine:
         """``taps`` maps the machine's cards to tap devices in ``cables``."""
         self.image = image
         self.folder = folder
+        self._emulator = f"qemu-system-{image.release.architecture.machine}"
         self._cables = cables
         self._taps = taps
         self._agent = GuestAgent(folder)
@@ -55,7 +61,7 @@ class Machine:
             prepare()
             self._save(folder)
 
-        machine = (self.image.disk, self._hardware(), run("qemu-system-x86_64", "--version"))
+        machine = (self.image.disk, self._hardware(), run(self._emulator, "--version"))
         saved = cached(f"{self.image.release.name}-{name}", (machine, recipe) if recipe else machine, build)
         shutil.copy(saved / self._disk.name, self._disk)
         self._power_on("-incoming", f"exec:cat {shlex.quote(str(saved))}/memory")
@@ -145,7 +151,7 @@ class Machine:
 
     def _power_on(self, *options: str) -> None:
         log = f"qemu-{self.folder.name}"
-        command = shlex.join(["qemu-system-x86_64", *self._hardware(), *self._connections(), *options])
+        command = shlex.join([self._emulator, *self._hardware(), *self._connections(), *options])
         qemu = self._qemu = self._cables.start(command, log)
         wait_for(lambda: qemu.poll() is not None or self._agent.answers(), "the boot")
         assert qemu.poll() is None, self._cables.log_path(log).read_text()
@@ -180,9 +186,11 @@ class Machine:
             *(f"virtio-9p-pci,fsdev={tag},mount_tag={tag}" for tag in self._shares()),
             *(f"virtio-net-pci,netdev={card},mac={mac_address(card)},romfile=" for card in self._taps),
         ]
+        board, console = BOARDS[self.image.release.architecture]
         return [
-            "-accel", "tcg", "-cpu", CPU_MODEL, "-smp", os.environ.get("VM_CPUS", "1"), "-m", "3G",
-            "-nodefaults", "-display", "none", "-serial", "chardev:console", "-append", KERNEL_OPTIONS,
+            "-accel", "tcg", *board, "-smp", os.environ.get("VM_CPUS", "1"), "-m", "3G",
+            "-nodefaults", "-display", "none", "-serial", "chardev:console",
+            "-append", KERNEL_OPTIONS.format(console=console),
             "-kernel", f"{self.image.system}/vmlinuz", "-initrd", f"{self.image.system}/initrd.img",
             *(word for device in devices for word in ("-device", device)),
         ]  # fmt: skip

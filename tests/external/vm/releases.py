@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.external.vm.images import Release
+from tests.external.vm.images import DEBIAN_13_ARM, RELEASES, Release
 
 
 def _on(release: Release):
@@ -11,3 +11,6 @@ def _on(release: Release):
 
 def only_on(release: Release) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("image", [_on(release)], indirect=True)
+
+
+also_on_arm = pytest.mark.parametrize("image", list(map(_on, (*RELEASES, DEBIAN_13_ARM))), indirect=True)

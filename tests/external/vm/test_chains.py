@@ -3,8 +3,10 @@
 import pytest
 
 from tests.external.vm.branch import GATEWAY, OTHER_PORT, Branch, new_branch, seen_as
+from tests.external.vm.images import X86_64
 from tests.external.vm.machine import Machine
 from tests.external.vm.network import HOST, HQ_HOST
+from tests.external.vm.releases import also_on_arm
 from tests.external.vm.site_chain import site_chain
 from tests.external.vm.traffic import Download, download
 from tests.external.vm.waiting import wait_for, wait_for_value
@@ -34,6 +36,7 @@ def check_survives(branch: Branch, moving: Download, command: str):
     branch.admin.wait_applied(GATEWAY)
 
 
+@also_on_arm
 def test_a_chain_filters_offloads_a_flow_and_outlives_its_agent(branch: Branch):
     def offloaded_packets() -> int:
         moving.read(1_000_000)
@@ -46,8 +49,9 @@ def test_a_chain_filters_offloads_a_flow_and_outlives_its_agent(branch: Branch):
         wait_for_value(lambda: seen_as(host, HQ_HOST), HOST, "the open port answers")
         with download(branch.network) as moving:
             wait_for(lambda: offloaded_packets() > 200, "the kernel forwards the download")
-            check_survives(branch, moving, "systemctl restart nfvportal-agent")
-            check_survives(branch, moving, f"kill -9 $({MAIN_PID})")
+            if branch.gateway.image.release.architecture == X86_64:  # nothing in it depends on the CPU
+                check_survives(branch, moving, "systemctl restart nfvportal-agent")
+                check_survives(branch, moving, f"kill -9 $({MAIN_PID})")
         assert seen_as(host, HQ_HOST, OTHER_PORT) == ""
     wait_for_value(
         lambda: seen_as(host, HQ_HOST, OTHER_PORT), HOST, "the denied port answers without the chain"

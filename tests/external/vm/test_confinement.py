@@ -7,6 +7,7 @@ from pathlib import Path
 from tests.external.vm.branch import GATEWAY, Branch, seen_as
 from tests.external.vm.kernels import install_kernels
 from tests.external.vm.network import HOST, HQ_HOST
+from tests.external.vm.releases import also_on_arm
 from tests.external.vm.waiting import wait_for, wait_for_value
 from tests.support import prying_nfs
 from tests.support.confined import prying_manifest
@@ -29,6 +30,7 @@ def install_prying(branch: Branch, undo: contextlib.ExitStack) -> None:
     gateway.write(MANIFEST, prying_manifest("/usr/bin/python3", AGENT, NFT, needs=needs))
 
 
+@also_on_arm
 def test_every_attempt_fails_and_traffic_continues(branch: Branch):
     def statuses() -> list[str]:
         servers = admin.browser.get_json("/api/v1/chains/installed-types/")["servers"]

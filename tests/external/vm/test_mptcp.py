@@ -7,6 +7,7 @@ import pytest
 from tests.external.vm.branch import GATEWAY, Branch, seen_as
 from tests.external.vm.kernels import install_kernels
 from tests.external.vm.network import HOST, HQ_HOST
+from tests.external.vm.releases import also_on_arm
 from tests.external.vm.traffic import download
 from tests.external.vm.waiting import PATIENCE_S, wait_for, wait_for_value
 
@@ -33,6 +34,7 @@ def watched(branch: Branch):
     network.host.run(f"ip mptcp endpoint flush; ip address delete {SECOND_ADDRESS}/24 dev eth0")
 
 
+@also_on_arm
 def test_a_sensor_finds_both_subflows_and_a_rule_blocks_them(watched: Branch):
     def connections() -> list[dict]:
         moving.read(20_000)

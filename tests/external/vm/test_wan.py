@@ -9,6 +9,7 @@ from ipaddress import ip_address, ip_network
 from tests.external.vm.branch import GATEWAY, LINKS, OPEN_PORT, PUBLIC, Branch, black_hole, nft_table, seen_as
 from tests.external.vm.namespaces import Namespace
 from tests.external.vm.network import HEADQUARTERS, HOST, HQ_HOST, NAME_SERVER, WEB
+from tests.external.vm.releases import also_on_arm
 from tests.external.vm.traffic import download, sent_bytes
 from tests.external.vm.waiting import wait_for, wait_for_value
 from tests.support.lan_router import LanRouter
@@ -22,6 +23,7 @@ def wait_seen_as(client: Namespace, server: str, expected: str, source: str = ""
     )
 
 
+@also_on_arm
 def test_kernel_wireguard_tunnels_fail_over(branch: Branch):
     network = branch.network
     assert len(branch.gateway.run("ip -oneline link show type wireguard").splitlines()) == len(LINKS)
