@@ -41,12 +41,12 @@ def gateway_events_record(events: Sequence[Event]) -> None:
     states = [event for event in events if event.type == "wan.gateway.state"]
     for event in states:
         standbys.turn_take(event=event)
+    tunnels.tunnels_take(states, gateway_of)
     changed = diagnoses.checks_record(states) if states else set()
     for event in events:  # from here on, what a site's second gateway told counts as if the first had
         event.device_id = gateway_of[event.device_id or 0]
     if states:
         lan_reports.lan_states_record(states)
-        tunnels.tunnels_take(states)
         changed |= internet.providers_record(states)
         # The headquarters in use decides how severe the loss of another is.
         choosing = {event.device_id for event in states if event.data.get("headquarters")}

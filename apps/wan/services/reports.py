@@ -5,7 +5,7 @@ A report that breaks a limit is logged and passed over.
 
 import logging
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -16,6 +16,7 @@ from apps.wan.events import LINK_STATES
 from apps.wan.services.rows import NAME
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.fleet.southbound.sample_rows import Batch, keeps_limits, number, text
+from nfvportal.portal.inventory.models import Device
 
 logger = logging.getLogger(__name__)
 MAX_AT_S: Final = 4_102_444_800  # the year 2100
@@ -137,3 +138,19 @@ def listed_rows(batch: Batch, value: object) -> list[dict[str, Any]]:
 def moment_of(at_s: float) -> datetime:
     """Return when something was that a gateway tells of: not after now, or all that follows would count as older."""
     return min(datetime.fromtimestamp(at_s, UTC), timezone.now())
+
+
+def trust_test(events: Iterable[Event]) -> Callable[[Event], bool]:
+    """Return whether one of some reports may name a key: not if its machine has been revoked or replaced since.
+
+    Such a report may still have been queued, or have come just before the session was closed.
+    """
+    devices = Device.objects.order_by().filter(pk__in={event.device_id for event in events})
+    rows = devices.values_list("pk", "token_rotated_at", "token_prefix")
+    tokens = {pk: (rotated_at, prefix) for pk, rotated_at, prefix in rows}
+
+    def is_trusted(event: Event) -> bool:
+        rotated_at, prefix = tokens.get(event.device_id or 0, (None, ""))
+        return rotated_at is None or (bool(prefix) and event.created_at >= rotated_at)
+
+    return is_trusted

@@ -13,6 +13,7 @@ from apps.wan.formats.gateway_spec import STANDBY_KEY
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors.takeover import SYNC_STATES, UPLINK_STATES
 from apps.wan.services.announcements import announce_pairs
+from apps.wan.services.reports import trust_test
 from apps.wan.specs.gateway import pairs_of_device
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
@@ -163,6 +164,8 @@ def turn_take(*, event: Event) -> None:
         standby = Standby.objects.select_for_update().filter(is_own).first()
         known = standby.told.get(str(event.device_id), {}) if standby else {}
         if standby is None or word["at_s"] < known.get("at_s", 0):
+            return
+        if word["public_key"] != known.get("public_key") and not trust_test([event])(event):
             return
         # An agent that starts has not read its key yet.
         word["public_key"] = word["public_key"] or known.get("public_key", "")

@@ -4,7 +4,7 @@ import re
 import secrets
 import time
 from base64 import b64encode
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
@@ -14,7 +14,7 @@ from django.db.models import Q
 
 from apps.wan.models import SitePair, Standby, TunnelEnd, WanLink
 from apps.wan.services.announcements import LinkChange, announce_links
-from apps.wan.services.reports import MAX_AT_S, known_links, listed_rows, moment_of
+from apps.wan.services.reports import MAX_AT_S, known_links, listed_rows, moment_of, trust_test
 from apps.wan.services.rows import NAME
 from apps.wan.services.site_routes import with_peers_mark
 from apps.wan.services.standbys import with_standbys_mark
@@ -38,13 +38,16 @@ TUNNEL: Final = Batch(
 TOLD: Final = ("public_key", "is_up", "endpoint", "handshake_at")
 
 
-def tunnels_take(events: Sequence[Event]) -> None:
+def tunnels_take(events: Sequence[Event], gateway_of: Mapping[int, int]) -> None:
     """Take over what gateways say of their tunnels; gateways at the other ends get a key that is new.
+
+    Args:
+        gateway_of: for each reporting device, the gateway that it stands by for, or itself.
 
     Complexity: a constant number of queries.
     """
     rows = {
-        (event.device_id or 0, row["link"]): (row, event)
+        (gateway_of[event.device_id or 0], row["link"]): (row, event)
         for event in events
         for row in listed_rows(TUNNEL, event.data.get("tunnels"))
     }
@@ -52,32 +55,30 @@ def tunnels_take(events: Sequence[Event]) -> None:
         return
     ends = TunnelEnd.objects.filter(wan_link__in=[link.id for link in links.values()])
     stored = {each[:2]: each[2:] for each in ends.values_list("wan_link", "device", *TOLD)}
-    rotated = dict(
-        Device.objects.filter(pk__in={pk for pk, _ in links}).values_list("pk", "token_rotated_at")
-    )
-    changed, keyed = {}, set()
+    changed, keyed, reports = {}, set(), {}
     for (device_id, name), link in sorted(links.items()):
         (row, event), before = rows[device_id, name], stored.get((link.id, device_id))
         shaken_at = moment_of(row["handshake_at_s"]) if row["handshake_at_s"] else None
         told = row["public_key"], row["is_up"], row["endpoint"], shaken_at
         if before is None or before[0] != row["public_key"]:
-            # A report that was still queued must not bring back the key of a revoked machine.
-            if (rotated.get(device_id) or event.created_at) > event.created_at:
-                continue
-            keyed.add(link.peer_id)
+            keyed.add(link)
         if before != told:
+            reports[link] = event
             changed[link] = TunnelEnd(
                 wan_link_id=link.id, device_id=device_id, **dict(zip(TOLD, told, strict=True))
             )
     with transaction.atomic():
-        # A link that is being deleted would fail the commit.
+        # A link that is being deleted would fail the commit. A revocation takes these locks too.
         locked = WanLink.objects.filter(pk__in=[link.id for link in changed]).order_by("pk")
         present = set(locked.select_for_update(no_key=True).values_list("pk", flat=True))
-        changed = {link: end for link, end in changed.items() if link.id in present}
+        is_trusted = trust_test(reports.values())
+        changed = {
+            link: end for link, end in changed.items() if link.id in present and is_trusted(reports[link])
+        }
         TunnelEnd.objects.bulk_create(
             changed.values(), update_conflicts=True, unique_fields=("wan_link", "device"), update_fields=TOLD
         )
-        with_standbys_mark(keyed)
+        with_standbys_mark({link.peer_id for link in keyed if link in changed})
         announce_links([LinkChange(link) for link in changed])
 
 
@@ -98,8 +99,13 @@ def gateway_revoke(device: Device) -> None:
         }
         standby.save(update_fields=["told"])
         gateway = standby.gateway
+    pairs = SitePair.objects.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway))
+    # Wait for a report that is being stored.
+    list(
+        WanLink.objects.filter(pair__in=pairs).order_by("pk").select_for_update(no_key=True).values_list("pk")
+    )
     TunnelEnd.objects.filter(device=gateway).delete()
-    for pair in SitePair.objects.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway)):
+    for pair in pairs:
         pair.probe_key_sealed = seal(secrets.token_hex(KEY_BYTES))
         pair.save(update_fields=["probe_key_sealed"])
     with_peers_mark([gateway.pk])

@@ -89,6 +89,7 @@ class Device(models.Model):
         help_text="Agent roles, separated by spaces in forms; `nfvportal apps` lists them.",
     )
     token_hash = models.CharField(max_length=64, unique=True, null=True, blank=True, editable=False)
+    # Empty after a revocation, whose token nobody has.
     token_prefix = models.CharField(max_length=16, blank=True, default="", editable=False)
     token_rotated_at = models.DateTimeField(null=True, blank=True, editable=False)
     # A code that makes a machine this device; see ``enrolment.py``.

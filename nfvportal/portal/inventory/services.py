@@ -289,7 +289,7 @@ def device_revoke(*, device: Device, actor: Actor) -> None:
         if not device.token_hash:  # otherwise the rotation records it
             recorder.revoked(device)
         device_token_rotate(device=device, actor=actor)
-        Device.objects.filter(pk=device.pk).update(enrol_hash=None, enrol_until=None)
+        Device.objects.filter(pk=device.pk).update(token_prefix="", enrol_hash=None, enrol_until=None)
         for role in device.all_roles:
             if role in SPECS and SPECS[role].revoke:
                 resolve_name(SPECS[role].revoke)(device)

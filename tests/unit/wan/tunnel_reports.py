@@ -30,4 +30,4 @@ def tell(name: str, **changes: object) -> None:
         severity="info",
         data=data,
     )
-    tunnels_take([event])
+    tunnels_take([event], {device.pk: device.pk})

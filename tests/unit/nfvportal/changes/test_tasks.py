@@ -1,12 +1,17 @@
 """The guided tasks of a site."""
 
+from datetime import timedelta
+
 import pytest
 from django.test import Client
+from django.utils import timezone
 
 from apps.wan.models import Standby, TunnelEnd, WanLink
+from apps.wan.services.reactions import gateway_events_record
 from apps.wan.specs.gateway import gateway_spec
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.config.services import config_export
+from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Link
 from nfvportal.portal.inventory.services import device_authenticate, device_token_rotate
 from tests.support.configuration import apply
@@ -75,6 +80,37 @@ def test_a_revoked_gateway_loses_its_keys_and_keeps_its_settings(admin):
     assert pairs_of("hq-gw")["shop"].probe != probe
     assert gateway_spec(second)["twin"]["peer_key"].startswith("MCowBQYDK2Vu")
     assert "cannot be reverted" in revert_page(admin).errors
+
+
+@pytest.mark.parametrize("name", ["shop-gw", "shop-gw2"])
+def test_a_late_report_brings_no_revoked_key_back(admin, name):
+    second = device_make("shop", "shop-gw2", "wan.gateway")
+    Standby.objects.create(gateway=device(), device=second, addresses=["lan0=10.11.1.1/24"])
+    machine, twin_key, tunnel_key = device(name), "B" * 59 + "=", "A" * 43 + "="
+
+    def report():
+        end = {"public_key": tunnel_key, "is_up": True, "endpoint": "", "handshake_at_s": 0}
+        data = {
+            "tunnels": [{"link": link.name, **end} for link in pairs_of()["shop"].links],
+            "twin": {"is_active": True, "public_key": twin_key},
+        }
+        at = timezone.now() + timedelta(minutes=1)
+        return Event.objects.create(type="wan.gateway.state", device_id=machine.pk, at=at, data=data)
+
+    def keys_after(event):
+        gateway_events_record([event])
+        twins = {each["public_key"] for each in Standby.objects.get().told.values()}
+        return (twins | set(TunnelEnd.objects.values_list("public_key", flat=True))) & {twin_key, tunnel_key}
+
+    device_token_rotate(device=machine, actor=None)
+    queued = report()
+    assert keys_after(queued) == {twin_key, tunnel_key}
+    FormPage(admin, f"/devices/{machine.pk}/revoke/").save(is_sure="on")
+    assert not keys_after(queued)
+    assert not keys_after(report()), "its session is not closed yet"
+    device_token_rotate(device=machine, actor=None)
+    assert not keys_after(queued)
+    assert keys_after(report()) == {twin_key, tunnel_key}, "it is enrolled again"
 
 
 def test_a_role_is_added_without_enrolling_again(admin):
