@@ -1,5 +1,6 @@
 """Real agents of earlier releases, from git history, work with today's portal on their release's upgraded data."""
 
+import asyncio
 import json
 import os
 import signal
@@ -15,7 +16,7 @@ from nfvportal.lab.isolation import probe_isolation
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.fleet.agent_archive import agent_sha256
 from nfvportal.portal.fleet.summaries import summaries_store
-from nfvportal.portal.inventory.desired_states import device_reconcile
+from nfvportal.portal.inventory.desired_states import device_reconcile, marked_reconcile
 from nfvportal.portal.inventory.enrolment import enrolment_open
 from nfvportal.portal.inventory.models import DesiredState, Device
 from nfvportal.portal.jobs.models import Job, JobState
@@ -113,7 +114,12 @@ async def test_an_old_agent_enrols_works_and_updates_itself(source, upgraded, tm
             await change_is_applied(agent, folder / "state", 11)
             device = await in_database(Device.objects.get, name="gw-a")
             assert device.capabilities["archive"] not in ("", agent_sha256())
-            job = await in_database(update)
+            updating = asyncio.create_task(in_database(update))
+            while not (await asyncio.wait([updating], timeout=0.5))[0]:
+                await in_database(
+                    marked_reconcile
+                )  # as a worker would: the job waits for the new version's specs
+            job = updating.result()
             assert (job.state, job.result) == (JobState.SUCCEEDED, {"updated": 1}), job.error
             await change_is_applied(agent, folder / "state", 12)
             device = await in_database(Device.objects.get, name="gw-a")
