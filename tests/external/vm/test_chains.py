@@ -24,7 +24,10 @@ def check_survives(branch: Branch, moving: Download, command: str):
         return all(f"role chains.{role} applied" in log for role in ("classifier", "server"))
 
     def forwarders() -> str:
-        return gateway.run("pgrep -f 'chains.agent.forwarde[r]'")
+        """Each new agent also measures the server, with forwarders in other folders."""
+        return gateway.run(
+            'for role in classifier server; do pgrep -of "agent.forwarde[r] .*/state/chains.$role"; done'
+        )
 
     gateway = branch.gateway
     agent, before = gateway.run(MAIN_PID).strip(), forwarders()

@@ -125,7 +125,10 @@ async def _send(
 
 
 async def _measure(whole: _Listener, inside: _Listener) -> dict[str, float]:
-    roles = PlaneRole("classifier", CLASSIFIER, whole), PlaneRole("server", _SERVER, inside)
+    roles = (
+        PlaneRole("classifier", CLASSIFIER, whole, is_trial=True),
+        PlaneRole("server", _SERVER, inside, is_trial=True),
+    )
     bursts = [[_frame(path)] * BURST_FRAMES for path in _PATHS]
     lone = [[_frame(path)] for path in _PATHS for _ in range(LONE_FRAMES)]
     try:

@@ -24,8 +24,8 @@ from nfvportal.datapath.plane.sources import child_environment, source_digest
 logger = logging.getLogger(__name__)
 MODULE: Final = "apps.chains.agent.forwarder"
 END_WITHIN_S: Final = 5.0
-# A forwarder waits this long for its agent to return.
-LINGER_S: Final = 30.0
+# A forwarder waits this long for its agent to return, which may be slow on a small, busy machine.
+LINGER_S: Final = 120.0
 LINE_MAX: Final = 1 << 24
 SOCKET, NOTE, TABLES = "forwarder.sock", "forwarder.json", "tables"
 # The socket of a forwarder that the next agent is not to find yet.

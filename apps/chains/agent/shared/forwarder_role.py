@@ -34,9 +34,11 @@ class PlaneRole:
         kind: ``server`` or ``classifier``.
         name: this device in operator tables.
         context: of the role.
+        is_trial: the forwarder only measures, so it ends with this process.
     """
 
-    def __init__(self, kind: str, name: str, context: RoleContext) -> None:
+    def __init__(self, kind: str, name: str, context: RoleContext, *, is_trial: bool = False) -> None:
+        self._is_trial = is_trial
         self.state: dict[str, Any] = {}
         self._kind = kind
         self._name = name
@@ -208,7 +210,7 @@ class PlaneRole:
         process = self._process = self._process or await ForwarderProcess.start(
             self._kind, self._name, self._context.state_dir
         )
-        if not self._outdated:
+        if not (self._outdated or self._is_trial):
             await process.publish()
         again = asyncio.create_task(self._apply_again()) if self._spec is not None else None
         try:
