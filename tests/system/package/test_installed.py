@@ -46,6 +46,7 @@ def test_the_wheel_has_every_file_of_the_product_and_no_test(wheel):
     assert {name.split("/")[0] for name in names} == {
         "nfvportal",
         "apps",
+        f"nfvportal-{__version__}.data",  # the command
         f"nfvportal-{__version__}.dist-info",
     }
 
