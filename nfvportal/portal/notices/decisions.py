@@ -85,7 +85,7 @@ def notices_write() -> int:
             situation = Situation(incident, heard, takers, places)
             known = last.get((recipient.pk, incident.pk))
             what = what_to_tell(recipient, situation, known, now)
-            return what and _notice(recipient, situation, known, what, now)
+            return _notice(recipient, situation, known, what, now) if what else None
 
         decided = for_each(
             product(sites, incidents),
