@@ -147,6 +147,7 @@ class AlarmKind:
         silence_s: the condition ends when it has not been reported for this long.
         impact: completes a sentence that starts with the names of the affected sites, one or many.
         description: when the condition holds, as Markdown for the manual.
+        asks_for_update: it is about an outdated agent, so it does not stop an update of the agents.
     """
 
     title: str
@@ -158,6 +159,7 @@ class AlarmKind:
     silence_s: float = inf
     impact: str = ""
     description: str = ""
+    asks_for_update: bool = False
 
 
 @dataclass(frozen=True, slots=True)

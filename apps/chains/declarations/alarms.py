@@ -252,6 +252,7 @@ ALARMS = {
         flaps=0,
         description="A WAN gateway with chains has an agent older than 0.12.0. With local break-out and QoS, a slice "
         "or a reservation, inbound traffic skips a routed chain. Update the agent.",
+        asks_for_update=True,
     ),
     "chains.site_chain_bypassed": AlarmKind(
         "Site's chain bypassed",

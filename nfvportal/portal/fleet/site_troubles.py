@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable
 
 from django.db.models import Q
 
+from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.inventory.answers import AnswerWord, answers_of
 from nfvportal.portal.inventory.models import Device, DeviceMark
@@ -33,9 +34,9 @@ def site_troubles(sites: Collection[int], *, is_update: bool = False) -> dict[st
             key = f"failed {name} {answer.role if is_update else answer.reason}"
             found[key] = Trouble(f"{name} {verb}: {answer.reason}", not is_update)
     found |= {f"waiting {name}": Trouble(f"{name} has not applied {what}.", False) for name in waiting}
-    for alarm in Alarm.objects.filter(Q(lasts=True) | Q(opened_at__isnull=False, closed_at=None)).defer(
-        "memory", "history"
-    ):
+    alarms = Alarm.objects.filter(Q(lasts=True) | Q(opened_at__isnull=False, closed_at=None))
+    expected = [name for name, kind in KINDS.items() if is_update and kind.asks_for_update]
+    for alarm in alarms.exclude(kind__in=expected).defer("memory", "history"):
         if alarm.device_id in devices or not alarm.felt_at.isdisjoint(sites):
             found[f"alarm {alarm.pk}"] = Trouble(
                 f"New alarm for {alarm.subject}: {alarm.words}", alarm.is_open

@@ -67,6 +67,16 @@ def test_a_site_that_gets_worse_stops_the_later_stages(update, harm, error):
     assert outdated_agents().count() == 2
 
 
+def test_an_alarm_that_asks_for_the_update_does_not_stop_it(update):
+    def effect(pk):
+        fields = {"lasts": True, "opened_at": timezone.now(), "device_id": pk}
+        Alarm.objects.create(kind="chains.agent_bypasses", key=f"device:{pk}", **fields)
+
+    for name in "ab":
+        gateway(name)
+    assert update(effect).result == {"updated": 2}
+
+
 def test_an_earlier_stage_is_still_watched(update):
     def effect(pk):
         order.append(pk)
