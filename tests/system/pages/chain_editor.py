@@ -21,6 +21,13 @@ def call(page: Page, method: str, path: str, body: Any = None, headers: dict[str
     return answer.json() if answer.body() else None
 
 
+def save_new(page: Page, name: str) -> None:
+    """Save a new chain. Its page takes the new address first and then reloads, so the address alone says too little."""
+    with page.expect_event("load"):
+        page.locator("#save").click()
+    assert page.url.endswith(f"/chains/{name}/")
+
+
 def chain_delete(page: Page, name: str) -> None:
     """Delete a chain at the end of a test: its page may still ask for what is gone then, so it leaves first."""
     if not page.is_closed():

@@ -110,8 +110,9 @@ def test_keyboard_only_draw_move_remove_undo_and_save(
     press_until_focused(board, board.get_by_label("Rate, packets/s"), limit=90)
     board.keyboard.press("Control+A")
     board.keyboard.type("300")
-    board.keyboard.press("Control+s")
-    board.wait_for_url("**/chains/by-keyboard/")
+    with board.expect_event("load"):
+        board.keyboard.press("Control+s")
+    assert board.url.endswith("/chains/by-keyboard/")
     drawn(board, "vpn", "monitor", "firewall", "load-balancer")
     expect(board.get_by_label("Rate, packets/s")).to_have_value("300")
     chain_delete(board, "by-keyboard")

@@ -12,7 +12,7 @@ from playwright.sync_api import Locator, Page, Route, expect
 from apps.chains import seeds
 from apps.chains.engine.nfs.shipped import shipped_types
 from tests.bed.pages import WatchedPage, press_until_focused
-from tests.system.pages.chain_editor import call, cards, chain_body, chain_delete
+from tests.system.pages.chain_editor import call, cards, chain_body, chain_delete, save_new
 from tests.system.pages.chain_editor import chain as chain
 from tests.system.pages.looks import assert_all_looks, assert_fits_and_reads
 
@@ -126,8 +126,7 @@ def test_every_type_that_runs_is_configured_without_json(page: Page, watched: Wa
     for slug, (values, _) in FORMS.items():
         page.locator(f'.palette-item[data-type="{slug}"]').get_by_role("button").click()
         enter(page.locator("#nf-params"), values)
-    page.locator("#save").click()
-    page.wait_for_url("**/chains/all-types/")
+    save_new(page, "all-types")
     stored = {nf["type"]: nf["params"] for nf in call(page, "GET", "chains/all-types/")["nfs"]}
     page.locator('.nf-card[data-nf="rate-limiter"] .nf-main').click()
     expect(page.get_by_label("Rate limit", exact=True)).to_have_value("10 Mbit/s")

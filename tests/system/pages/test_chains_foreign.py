@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage
-from tests.system.pages.chain_editor import call, chain_delete
+from tests.system.pages.chain_editor import call, chain_delete, save_new
 
 NAME = "kernel-firewall"
 
@@ -35,8 +35,7 @@ def test_a_rule_set_is_text_with_errors_beside_it(board: Page) -> None:
     board.get_by_role("button", name="Insert example").click()
     expect(rules).to_have_value(re.compile("^table bridge filter {"))
     expect(error).to_be_empty()
-    board.locator("#save").click()
-    board.wait_for_url(f"**/chains/{NAME}/")
+    save_new(board, NAME)
     stored = call(board, "GET", f"chains/{NAME}/")
     assert stored["nfs"][0]["params"]["ruleset"].count("\n") >= 5
     assert stored["nfs"][0]["params"]["both_directions"] is True
@@ -61,8 +60,7 @@ def test_suricata_has_a_form_from_its_schema(board: Page) -> None:
     board.get_by_label("Home networks").fill("10.0.0.1/8")
     expect(board.locator('[data-field="nfs[0].params.home_net"] .field-error')).to_contain_text("host bits")
     board.get_by_label("Home networks").fill("10.0.0.0/8, fc00::/7")
-    board.locator("#save").click()
-    board.wait_for_url("**/chains/inspected/")
+    save_new(board, "inspected")
     stored = call(board, "GET", "chains/inspected/")["nfs"][0]["params"]
     assert stored == {"rules": rules, "home_net": ["10.0.0.0/8", "fc00::/7"], "applies_to_open_flows": True}
     chain_delete(board, "inspected")

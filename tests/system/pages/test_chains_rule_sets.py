@@ -3,6 +3,7 @@
 from playwright.sync_api import Page, expect
 
 from tests.bed.portal import WholePortal
+from tests.system.pages.chain_editor import save_new
 
 RULES = b"alert ip any any -> any any (sid:1;)\nalert ip any any -> any any (lua:a.lua; sid:2;)\n"
 ALERT = """
@@ -36,8 +37,7 @@ def test_rules_are_uploaded_used_and_overridden(admin_page: Page, portal: WholeP
     expect(page.get_by_label("New drop rules stop open flows")).to_be_checked()
     page.get_by_role("textbox", name="Name", exact=True).fill("inspected")
     page.get_by_role("group", name="Rule sets").get_by_label("public").check()
-    page.locator("#save").click()
-    page.wait_for_url("**/chains/inspected/")
+    save_new(page, "inspected")
     try:
         portal.manage("shell", "--command", ALERT)
         page.reload()

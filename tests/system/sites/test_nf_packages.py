@@ -20,6 +20,7 @@ from tests.support.chromium import chromium, chromium_path
 from tests.support.nf_packages import BROKEN, FAULTY, Environment, write_distribution
 from tests.support.waiting import wait_until
 from tests.system.chain_checks import CLOSED, OPEN
+from tests.system.pages.chain_editor import save_new
 
 DEVICE, LINK = "edge", "b2-dsl"
 
@@ -67,8 +68,7 @@ def create_in_editor(page, url):
     page.get_by_label("Bulk ports").fill(f"{CLOSED}, 70000")
     expect(page.locator('[data-field="nfs[0].params.ports"] .field-error')).to_contain_text("up to 65535")
     page.get_by_label("Bulk ports").fill(f"{CLOSED}, 873")
-    page.locator("#save").click()
-    page.wait_for_url("**/chains/guarded/")
+    save_new(page, "guarded")
 
 
 def test_the_example_follows_a_wan_link(bed, operator, page):
