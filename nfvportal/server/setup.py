@@ -329,7 +329,7 @@ def pip_script() -> Path | None:
 
 
 def venv_ensure() -> None:
-    """Make the virtual environment, or make it anew when its Python is gone, too old, or of another version.
+    """Make the virtual environment, or rebuild it when its Python is gone, too old, or of another version.
 
     It gets no pip of its own: unpacking that takes longer than all that we would do with it.
     """
