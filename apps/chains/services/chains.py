@@ -17,7 +17,12 @@ from apps.chains.selectors.nf_reports import params_check
 from apps.chains.services.analysis import types_of
 from apps.chains.services.announcements import announce_chain, announce_removed
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.accounts.sealing import with_kept_secrets, with_sealed_secrets
+from nfvportal.portal.accounts.sealing import (
+    hidden_fields,
+    with_kept_secrets,
+    with_sealed_secrets,
+    without_secrets,
+)
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
 
@@ -161,7 +166,8 @@ def _with_known_secrets(definition: Definition, before: Definition) -> Definitio
     """Return a chain with the secrets that its editor never saw.
 
     Raises:
-        InvalidInputError: an NF with a new name or type has the placeholder of a removed one's secret.
+        InvalidInputError: an NF with a new name or type has the placeholder of a removed one's secret, or a
+            changed item of a list has a placeholder.
     """
     known = {(nf["name"], nf["type"]): nf["params"] for nf in before["nfs"]}
     removed = known.keys() - {(nf["name"], nf["type"]) for nf in definition["nfs"]}
@@ -175,7 +181,18 @@ def _with_known_secrets(definition: Definition, before: Definition) -> Definitio
         {**nf, "params": with_kept_secrets(nf["params"], known.get((nf["name"], nf["type"])))}
         for nf in definition["nfs"]
     ]
+    for index, nf in enumerate(nfs):
+        stored = known.get((nf["name"], nf["type"]))
+        _refuse_placeholders(f"nfs[{index}].params", nf["params"], stored)
     return cast(Definition, {**definition, "nfs": nfs})
+
+
+def _refuse_placeholders(field: str, params: object, stored: object) -> None:
+    """Refuse a placeholder that would be saved in the place of a stored secret."""
+    unresolved = hidden_fields(field, params)
+    # A stored secret may itself be the placeholder's word.
+    if len(unresolved) > len(hidden_fields(field, stored)) and without_secrets(stored) != stored:
+        raise InvalidInputError(max(unresolved), "is only the placeholder of a secret; give the secret again")
 
 
 def name_of(actor: Actor) -> str:

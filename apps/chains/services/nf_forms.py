@@ -7,7 +7,7 @@ from apps.chains.models import RuleSet
 from apps.chains.selectors.attachments import classifier_for
 from apps.chains.services.chains import definition_check
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.accounts.sealing import HIDDEN, SECRET
+from nfvportal.portal.accounts.sealing import hidden_fields
 from nfvportal.portal.inventory.site_networks import network_prefixes
 
 _UNNAMED: Final = "unnamed"
@@ -29,25 +29,10 @@ def params_error(*, type: str, params: object) -> InvalidInputError | None:
         definition_check(_chain_of(type, params))
     except InvalidInputError as error:
         field = error.field.removeprefix("nfs[0].")
-        return None if field in _hidden_fields("params", params) else InvalidInputError(field, error.limit)
+        return None if field in hidden_fields("params", params) else InvalidInputError(field, error.limit)
     return None
 
 
 def _chain_of(type: str, params: object, name: str = _UNNAMED, attachment: str = "") -> Definition:
     nf = {"name": "nf", "type": type, "params": params}
     return definition_parse({"name": name, "rate_pps": 1, "attachment": attachment, "nfs": [nf]})
-
-
-def _hidden_fields(field: str, params: object) -> set[str]:
-    """Return the fields that hold the placeholder of a secret."""
-    found = set()
-    pending = [(field, "", params)]
-    while pending:
-        at, name, value = pending.pop()
-        if isinstance(value, dict):
-            pending += [(f"{at}.{key}", key, each) for key, each in value.items()]
-        elif isinstance(value, list):
-            pending += [(f"{at}[{index}]", "", each) for index, each in enumerate(value)]
-        elif value == HIDDEN and SECRET.search(name):
-            found.add(at)
-    return found

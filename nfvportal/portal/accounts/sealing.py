@@ -65,6 +65,21 @@ def with_kept_secrets(value: Any, known: Any) -> Any:
     }
 
 
+def hidden_fields(field: str, value: object) -> set[str]:
+    """Return the fields below ``field`` that hold the placeholder of a secret."""
+    found = set()
+    pending = [(field, "", value)]
+    while pending:
+        at, name, value = pending.pop()
+        if isinstance(value, dict):
+            pending += [(f"{at}.{key}", key, each) for key, each in value.items()]
+        elif isinstance(value, list):
+            pending += [(f"{at}[{index}]", "", each) for index, each in enumerate(value)]
+        elif value == HIDDEN and SECRET.search(name):
+            found.add(at)
+    return found
+
+
 def _with_kept_items(items: list[Any], known: list[Any]) -> list[Any]:
     stored: dict[str, list[Any]] = {}
     for item in known:

@@ -132,6 +132,19 @@ def test_another_name_or_type_needs_the_secret_again(client: Client, change: dic
     send(client, "PUT", "chains/web-vpn/", chain_body(nfs=[nf | change]), tag='"1"')
 
 
+def test_a_changed_row_needs_its_secret_again(client: Client) -> None:
+    def body(*peers):
+        return chain_body(nfs=[{"name": "waf", "type": "waf", "params": {"peers": list(peers)}}])
+
+    send(client, "POST", "nf-types/", type_body("waf"), status=201)
+    first, second = {"host": "a", "token": "secret"}, {"host": "b", "token": KEY}
+    send(client, "POST", "chains/", body(first, second), status=201)
+    answer = send(client, "PUT", "chains/web-vpn/", body(first, first | {"host": "c"}), tag='"1"', status=400)
+    assert "nfs[0].params.peers[1].token" in answer.text
+    send(client, "PUT", "chains/web-vpn/", body(first | {"host": "b"}, first), tag='"1"')
+    assert definition_of(Chain.objects.get())["nfs"][0]["params"] == {"peers": [second, first]}
+
+
 def test_what_older_portals_stored_in_plain_text_is_sealed() -> None:
     chain = runnable()
     written = definition_of(chain)
