@@ -109,6 +109,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
         took_s = sum(report.duration for report in reports)
         total_s += took_s
         terminalreporter.line(
-            f"{result:<8}{took_s:5.0f} s  {kernel:<24}{name.removeprefix('tests/external/vm/')}"
+            f"{result:<8}{took_s:5.0f} s  {kernel:<24}  {name.removeprefix('tests/external/vm/')}"
         )
     terminalreporter.line(f"Sum of all scenarios: {total_s / 60:.1f} minutes")
