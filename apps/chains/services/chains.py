@@ -181,9 +181,8 @@ def _with_known_secrets(definition: Definition, before: Definition) -> Definitio
         {**nf, "params": with_kept_secrets(nf["params"], known.get((nf["name"], nf["type"])))}
         for nf in definition["nfs"]
     ]
-    for index, nf in enumerate(nfs):
-        stored = known.get((nf["name"], nf["type"]))
-        _refuse_placeholders(f"nfs[{index}].params", nf["params"], stored)
+    for index, (nf, kept) in enumerate(zip(definition["nfs"], nfs, strict=True)):
+        _refuse_placeholders(f"nfs[{index}].params", kept["params"], known.get((nf["name"], nf["type"])))
     return cast(Definition, {**definition, "nfs": nfs})
 
 
