@@ -34,10 +34,10 @@ PAUSE_S: Final = 60
 STARTS_MAX: Final = 2
 
 
-def outdated_agents() -> QuerySet[Device]:
-    """Return devices whose agent joined by a line and is not of this portal's version; those that are online."""
+def outdated_agents(status: DeviceStatus = DeviceStatus.ONLINE) -> QuerySet[Device]:
+    """Return the enrolled devices with this status whose agent is not of this portal's version."""
     joined = Device.objects.filter(capabilities__has_key="archive").exclude(capabilities__archive="")
-    return joined.filter(status=DeviceStatus.ONLINE).exclude(capabilities__archive=agent_sha256())
+    return joined.filter(status=status).exclude(capabilities__archive=agent_sha256())
 
 
 def rejection_report(*, device_id: int, columns: Mapping[str, list[Any]]) -> None:
@@ -64,6 +64,7 @@ def run(job: JobHandle) -> dict[str, Any]:
             "needs a signed update: sign it and run `nfvportal agent add-signature`",
         )
     stages, updated, known = _stages(job.params.get("stage_size")), _Updated(), set[str]()
+    pause_s = job.params.get("pause_s", PAUSE_S)
     for number, stage in enumerate(stages, 1):
         # A device may have gone offline since the job began.
         if not (due := list(outdated_agents().filter(pk__in=stage))):
@@ -73,11 +74,21 @@ def run(job: JobHandle) -> dict[str, Any]:
             known.update(lasting_troubles(site_troubles(new_sites, is_update=True)))
             _update(job, [device.pk for device in due])
             updated.add(due)
-            watch_health(job, updated.troubles, known, job.params.get("pause_s", PAUSE_S), BACK_WITHIN_S)
-    left = outdated_agents().count()
-    note = f"; {left} more came online meanwhile and still need the update" if left else ""
-    job.progress(1.0, f"{len(updated.starts)} updated{note}")
+            names = ", ".join(device.name for device in due)
+            doing = f"stage {number} of {len(stages)}: watching for {pause_s} s after updating {names}"
+            job.progress((number - 0.5) / len(stages), doing[:200])
+            watch_health(job, updated.troubles, known, pause_s, BACK_WITHIN_S)
+    job.progress(1.0, _summary(len(updated.starts)))
     return {"updated": len(updated.starts)}
+
+
+def _summary(updated_count: int) -> str:
+    parts = [f"{updated_count} updated"]
+    if late := outdated_agents().count():
+        parts.append(f"{late} more came online meanwhile and still need the update")
+    if offline := outdated_agents(DeviceStatus.OFFLINE).count():
+        parts.append(f"{offline} offline, and not updated")
+    return "; ".join(parts)
 
 
 def _stages(size: int | None) -> list[Sequence[int]]:

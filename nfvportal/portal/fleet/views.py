@@ -33,6 +33,7 @@ from nfvportal.portal.inventory.kernel_needs import capability_lines, kernel_war
 from nfvportal.portal.inventory.models import Device, DeviceKind
 from nfvportal.portal.inventory.selectors import device_list
 from nfvportal.portal.inventory.standby import inheritance
+from nfvportal.portal.jobs.selectors import job_under_way
 from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 from nfvportal.portal.web.rest.table_export import table_response
 
@@ -72,6 +73,7 @@ def index(request: HttpRequest) -> HttpResponse:
     # Only the rows of this page become model instances.
     whole = devices.defer("capabilities", "note").in_bulk([line.device.pk for line in listing.page])
     counts = Counter(line.name for line in lines)
+    outdated = set(within_sites(outdated_agents(), request.user, "site").values_list("pk", flat=True))
     shown = {
         "listing": listing,
         "lines": [
@@ -80,7 +82,8 @@ def index(request: HttpRequest) -> HttpResponse:
         "counts": [(name, CONDITIONS[name].chip, count) for name, count in counts.items()],
         "total": len(lines),
         "attention_count": sum(line.needs_attention for line in lines),
-        "outdated": set(within_sites(outdated_agents(), request.user, "site").values_list("pk", flat=True)),
+        "outdated": outdated,
+        "update": job_under_way("inventory.update_agents") if outdated else None,
     }
     return render(request, "inventory/devices.html", shown)
 

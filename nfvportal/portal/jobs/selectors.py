@@ -7,7 +7,7 @@ from django.db.models import QuerySet
 from django.http import Http404
 
 from nfvportal.portal.jobs.kinds import JOB_KINDS
-from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.jobs.models import Job, JobState
 
 SNAPSHOT_JOBS = 50
 SHOWN_PARAM_LENGTH = 200
@@ -71,6 +71,12 @@ def job_list(*, state: str = "", kind: str = "") -> QuerySet[Job]:
     if kind:
         jobs = jobs.filter(kind=kind)
     return jobs
+
+
+def job_under_way(kind: str) -> Job | None:
+    """Return the newest job of a kind that is queued or running, and not being cancelled."""
+    states = (JobState.QUEUED, JobState.RUNNING)
+    return Job.objects.filter(kind=kind, state__in=states, cancel_requested_at=None).first()
 
 
 def jobs_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:

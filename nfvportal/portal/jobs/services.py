@@ -5,7 +5,7 @@ from datetime import timedelta
 from typing import Any
 
 from django.contrib.auth.models import User
-from django.db import transaction
+from django.db import connection, transaction
 from django.db.models import Q, QuerySet
 from django.utils import timezone
 
@@ -15,7 +15,7 @@ from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.jobs.each import for_each
 from nfvportal.portal.jobs.kinds import JOB_KINDS
 from nfvportal.portal.jobs.models import Job, JobState
-from nfvportal.portal.jobs.selectors import job_data
+from nfvportal.portal.jobs.selectors import job_data, job_under_way
 from nfvportal.portal.web.live.publish import publish
 
 HEARTBEAT_TIMEOUT = timedelta(seconds=15)
@@ -24,6 +24,7 @@ MESSAGE_LENGTH = 500
 SWEEP_LIMIT = 500
 # So many workers may die of one job: then it is the job.
 ATTEMPTS_MAX = 3
+_START_LOCK = 0x6E66766A  # "nfvj"
 
 
 class JobSupersededError(Exception):
@@ -48,6 +49,14 @@ def job_start(*, kind: str, params: Mapping[str, Any], user: User | None, is_aud
         transaction.on_commit(lambda: _announce(job))
         transaction.on_commit(lambda: enqueue(job), robust=True)
     return job
+
+
+@transaction.atomic
+def job_start_single(*, kind: str, params: Mapping[str, Any], user: User | None) -> Job:
+    """Start a job of a kind that must not run twice at once, or return the one under way."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_advisory_xact_lock(%s)", [_START_LOCK])
+    return job_under_way(kind) or job_start(kind=kind, params=params, user=user)
 
 
 def enqueue(job: Job) -> None:

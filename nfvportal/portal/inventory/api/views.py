@@ -48,7 +48,7 @@ from nfvportal.portal.inventory.models import (
 from nfvportal.portal.inventory.site_removal import site_removal_plan, site_remove
 from nfvportal.portal.jobs import stages
 from nfvportal.portal.jobs.api.serializers import JobSerializer
-from nfvportal.portal.jobs.services import job_start
+from nfvportal.portal.jobs.services import job_start_single
 from nfvportal.portal.web.rest.entity_tags import check_match, entity_tag
 from nfvportal.portal.web.rest.permissions import AdminOnly, ViewerReadsAdminWrites
 from nfvportal.portal.web.rest.problems import ConflictError
@@ -196,11 +196,11 @@ class DeviceViewSet(InventoryViewSet):
     @extend_schema(request=AgentUpdateSerializer, responses={202: OpenApiResponse(JobSerializer)})
     @action(detail=False, methods=["post"], url_path="update-agents")
     def update_agents(self, request: Request) -> Response:
-        """Start a job that updates all enrolled agents in stages, and stops when a site gets worse."""
+        """Start a job that updates the outdated online agents in stages, or return the one under way."""
         assert isinstance(request.user, User)
         asked = AgentUpdateSerializer(data=request.data)
         asked.is_valid(raise_exception=True)
-        job = job_start(kind="inventory.update_agents", params=asked.validated_data, user=request.user)
+        job = job_start_single(kind="inventory.update_agents", params=asked.validated_data, user=request.user)
         return accepted(job.id, JobSerializer(job).data)
 
     @extend_schema(responses=AnswerSerializer(many=True), filters=False)

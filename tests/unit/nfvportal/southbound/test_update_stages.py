@@ -97,7 +97,9 @@ def test_an_agent_that_keeps_restarting_stops_it(update, monkeypatch):
     numbers = itertools.count()
     gateway("a")
     monkeypatch.setattr(update_job.JobHandle, "checkpoint", restart)
-    assert "The agent of a keeps restarting" in update(pause_s=60).error
+    job = update(pause_s=60)
+    assert "The agent of a keeps restarting" in job.error
+    assert job.message == "stage 1 of 1: watching for 60 s after updating a"
 
 
 def test_earlier_faults_do_not_stop_it_even_if_described_differently(update):
@@ -120,7 +122,7 @@ def test_a_device_that_goes_offline_before_its_stage_is_skipped(update):
     for name in "ab":
         gateway(name)
     job = update(lambda pk: Device.objects.exclude(pk=pk).update(status="offline"))
-    assert job.result == {"updated": 1}
+    assert (job.result, job.message) == ({"updated": 1}, "1 updated; 1 offline, and not updated")
 
 
 def test_one_device_that_cannot_update_does_not_keep_the_others_from_it(update):
@@ -138,5 +140,23 @@ def test_rest_takes_the_size_and_pause_of_the_stages(admin_client):
         return admin_client.post(URL, body, content_type="application/json")
 
     assert "stage_size" in post({"stage_size": 0}).text
-    assert [post(body).status_code for body in ("", {"stage_size": 2, "pause_s": 5})] == [202, 202]
-    assert sorted((job.params for job in Job.objects.all()), key=len) == [{}, {"stage_size": 2, "pause_s": 5}]
+    assert post({"stage_size": 2, "pause_s": 5}).status_code == 202
+    assert Job.objects.get().params == {"stage_size": 2, "pause_s": 5}
+
+
+def test_only_one_update_runs_at_a_time(admin_client):
+    def start():
+        response = admin_client.post(URL, "", content_type="application/json")
+        assert response.status_code == 202
+        return response.json()["id"]
+
+    gateway("a")
+    first = start()
+    assert start() == first
+    page = admin_client.get("/devices/").text
+    assert first in page
+    assert URL not in page
+
+    Job.objects.update(state="failed")
+    assert URL in admin_client.get("/devices/").text
+    assert start() != first
