@@ -16,7 +16,10 @@ from nfvportal.portal.inventory.models import DeviceKind
 from nfvportal.portal.inventory.services import Actor
 from nfvportal.portal.web.pages.fields import PortField
 
-NOTES: Final = ("The first start takes a few minutes, to install numba and compile the packet decoders.",)
+NOTES: Final = (
+    "Wait a few minutes while the agent installs numba and compiles the packet decoders. "
+    "If it may not install packages, the alarm Packages missing gives the command to run.",
+)
 SAMPLING_RATES: Final = {"1": "100 %", "0.1": "10 %", "0.01": "1 %", "0.001": "0.1 %"}
 
 
