@@ -14,7 +14,7 @@ from apps.mptcp.services.webhooks import subscription_create, subscription_delet
 from apps.mptcp.specs import COLLECTOR_ROLE, SENSOR_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role
-from nfvportal.portal.accounts.sealing import unseal
+from nfvportal.portal.accounts.sealing import can_unseal, unseal
 from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.validators import validate_name
@@ -138,7 +138,8 @@ class Subscriptions(Section):
 
     def represent(self, row: Subscription) -> Data:
         """Return the subscription without its delivery state."""
-        return {"name": row.name, "url": row.url, "kinds": row.kinds, "secret": unseal(row.secret_sealed)}
+        secret = unseal(row.secret_sealed) if can_unseal(row.secret_sealed) else ""
+        return {"name": row.name, "url": row.url, "kinds": row.kinds, "secret": secret}
 
     def save(self, row: Subscription | None, fields: Data) -> Subscription:
         """Create or change the subscription."""

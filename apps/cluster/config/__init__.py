@@ -26,6 +26,7 @@ from apps.cluster.services.repairs import relays_prepare, repair_allow
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, probe_port
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.accounts.sealing import can_unseal
 from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
@@ -90,10 +91,10 @@ class Clusters(Section):
 
     def represent(self, row: Cluster) -> Data:
         """Return the cluster with the secrets that it has."""
-        access = access_of(row)
+        access = access_of(row) if can_unseal(row.secrets_sealed) else None
         return {
             **cluster_fields(row),
-            **{name: secret for name in SECRETS if (secret := getattr(access, name))},
+            **{name: secret for name in SECRETS if (secret := getattr(access, name, ""))},
             "automatic_repairs": [kind.action for kind in CARRIED_OUT if kind in row.automatic],
             "prepares_relays": row.prepares_relays,
             "probe_port": probe_port(row),

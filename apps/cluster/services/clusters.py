@@ -17,7 +17,8 @@ from apps.cluster.models import Cluster, Deployment
 from apps.cluster.specs import PORT_COUNT, PORT_FIRST, devices_of, probe_port
 from nfvportal.common.checks import whole_of
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.accounts.fields import LostSecret
+from nfvportal.portal.accounts.sealing import can_unseal, seal
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
@@ -74,7 +75,7 @@ def cluster_check(*, cluster: Cluster, secrets: Mapping[str, str]) -> None:
     """Check what was entered and seal the secrets into the row, without saving it. See ``cluster_save``."""
     _reject_deployed(cluster)
     stored = Cluster.objects.filter(pk=cluster.pk).first()
-    known = access_of(stored) if stored and not all(secrets.get(name) for name in SECRETS) else Access()
+    known = _kept_access(cluster, stored, secrets) if stored else Access()
     cluster.endpoints = _endpoints(cluster.endpoints, ADAPTERS[cluster.kind])
     if cluster.tries_writes and ADAPTERS[cluster.kind].write is None:
         raise InvalidInputError("tries_writes", "must be off: the write probe supports only etcd")
@@ -92,6 +93,15 @@ def cluster_check(*, cluster: Cluster, secrets: Mapping[str, str]) -> None:
     except ValueError as error:
         field = "ca_certificate" if "CA" in str(error) else "client_certificate"
         raise InvalidInputError(field, str(error)) from error
+
+
+def _kept_access(cluster: Cluster, stored: Cluster, secrets: Mapping[str, str]) -> Access:
+    """Return the stored secrets, if the cluster needs one that was not entered."""
+    needs = {"client_key": cluster.client_certificate, "password": cluster.user}
+    missing = [name for name in SECRETS if needs[name] and not secrets.get(name)]
+    if missing and stored.secrets_sealed and not can_unseal(stored.secrets_sealed):
+        raise InvalidInputError(missing[0], LostSecret.ADVICE)
+    return access_of(stored) if missing else Access()
 
 
 def _has_new_destination(cluster: Cluster, stored: Cluster) -> bool:

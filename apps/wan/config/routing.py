@@ -11,6 +11,7 @@ from apps.wan.config.gateway_section import GatewaySection
 from apps.wan.models import BgpNeighbour, GatewayRouting
 from apps.wan.services.routing import neighbour_save, routing_delete, routing_save
 from apps.wan.services.site_routes import routing_lock
+from nfvportal.portal.accounts.sealing import can_unseal
 from nfvportal.portal.config.section import Data
 
 
@@ -64,8 +65,8 @@ class BgpNeighbours(_RoutingSection):
         return BgpNeighbour.objects.select_related("gateway")
 
     def represent(self, row: BgpNeighbour) -> Data:
-        """Add the write-only password."""
-        return {**super().represent(row), "password": row.password}
+        """Add the write-only password, unless its key is lost."""
+        return {**super().represent(row), "password": row.password if can_unseal(row.password_sealed) else ""}
 
     def save(self, row: BgpNeighbour | None, fields: Data) -> BgpNeighbour:
         """Save the neighbour."""

@@ -32,7 +32,7 @@ from apps.wan.specs.gateway import (
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.probe_codec import KEY_BYTES, MAX_LINKS
 from nfvportal.plugins import PortUse
-from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.accounts.sealing import can_unseal, seal
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
@@ -101,7 +101,9 @@ def _pair_save(
     before = pair_fields(stored) if stored else None
     links = [row.link for row in stored.links.all()] if links is None and stored else links or []
     subnets = subnets_of(stored) if subnets is None and stored else subnets or []
-    pair.probe_key_sealed = pair.probe_key_sealed or seal(secrets.token_hex(KEY_BYTES))
+    # Read under the lock, since a revocation replaces it. It is unreadable if a key of FIELD_KEYS is lost.
+    sealed = stored.probe_key_sealed if stored else pair.probe_key_sealed
+    pair.probe_key_sealed = sealed if can_unseal(sealed) else seal(secrets.token_hex(KEY_BYTES))
     fields_clean(pair)
     if others and not (stored and stored.headquarters_rank):
         subnets = _join(pair, subnets, others[0])
@@ -185,7 +187,7 @@ def _row_save(
         if (gateway := getattr(pair, field)).pk not in held:
             capacity_check(field, gateway)
     if stored:
-        pair.save(update_fields=EDITABLE)
+        pair.save(update_fields=(*EDITABLE, "probe_key_sealed"))
         return
     pair.pk = _free_number()
     try:

@@ -12,7 +12,7 @@ from apps.wan.services.bgp_sessions import alarm_key
 from apps.wan.services.site_routes import routing_lock, site_routes_refresh, with_peers_mark
 from nfvportal.common.checks import list_of
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.accounts.sealing import seal
+from nfvportal.portal.accounts.sealing import can_unseal, seal
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
@@ -66,13 +66,17 @@ def neighbour_save(*, neighbour: BgpNeighbour, fields: Mapping[str, Any], actor:
         if "password" not in fields and stored.exclude(address=neighbour.address).exists():
             raise InvalidInputError("password", "must be given again when the address changes")
         after = _audited(neighbour)
-        if "password" in fields and parse_password("password", fields["password"]) != neighbour.password:
+        if "password" in fields and _is_new(parse_password("password", fields["password"]), neighbour):
             neighbour.password_sealed = seal(fields["password"]) if fields["password"] else ""
             after["has_new_password"] = True
         neighbour.save(update_fields=[*NEIGHBOUR_FIELDS, "password_sealed"] if before else None)
         _publish(neighbour, before, after, actor)
     neighbour.refresh_from_db(fields=["accepted", "rejected"])
     return neighbour
+
+
+def _is_new(password: str, neighbour: BgpNeighbour) -> bool:
+    return password != (neighbour.password if can_unseal(neighbour.password_sealed) else "")
 
 
 @recorded("row")

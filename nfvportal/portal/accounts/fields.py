@@ -22,21 +22,21 @@ class SealedJSONField(models.TextField):  # type: ignore[type-arg]  # its value 
     """JSON that is sealed at rest. The database can neither search nor compare it.
 
     Args:
-        is_entered: it holds a text that a user can enter again, so its row loads with a ``LostSecret``.
+        is_replaceable: its value can be entered or computed again, so its row loads with a ``LostSecret``.
     """
 
     _pyi_private_set_type: Any  # tells django-stubs that any value may be assigned
 
-    def __init__(self, *args: Any, is_entered: bool = False, **options: Any) -> None:
+    def __init__(self, *args: Any, is_replaceable: bool = False, **options: Any) -> None:
         super().__init__(*args, **options)
-        self._is_entered = is_entered
+        self._is_replaceable = is_replaceable
 
     def from_db_value(self, value: str | None, expression: object, connection: object) -> Any:
         """Return what was stored."""
         try:
             return None if value is None else json.loads(unseal(value))
         except ImproperlyConfigured:
-            if not self._is_entered:
+            if not self._is_replaceable:
                 raise
         lost = LostSecret()
         lost.sealed = str(value)

@@ -122,5 +122,14 @@ def unseal(sealed: str) -> str:
         ) from error
 
 
+def can_unseal(sealed: str) -> bool:
+    """Whether one of the keys in ``FIELD_KEYS`` opens it."""
+    try:
+        unseal(sealed)
+    except ImproperlyConfigured:
+        return False
+    return True
+
+
 def _keys() -> MultiFernet:
     return MultiFernet([Fernet(key) for key in settings.FIELD_KEYS])

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from django.db.models import Q
 from django.utils import timezone
 
+from nfvportal.portal.accounts.fields import LostSecret
 from nfvportal.portal.accounts.sealing import without_secrets
 from nfvportal.portal.inventory.answers import Answer, AnswerWord, answers_of
 from nfvportal.portal.inventory.desired import Spec, Words, spec_summary
@@ -146,7 +147,8 @@ class RoleLine:
 def role_lines(device: Device) -> list[RoleLine]:
     """Return each role's desired state and status. Three queries, plus those of the roles' summaries."""
     answers = {answer.role: answer for answer in answers_of([device.pk])}
-    specs = {state.role: state.spec for state in device.desired_states.all()}
+    states = device.desired_states.all()
+    specs = {state.role: state.spec for state in states if not isinstance(state.spec, LostSecret)}
     return [
         _role_line(device, role, specs.get(role), answers.get(role))
         for role in sorted({*device.all_roles, *answers})

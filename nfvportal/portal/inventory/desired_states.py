@@ -23,6 +23,7 @@ from django.utils import timezone
 from nfvportal.celery import app
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.parts import MAX_SPEC_BYTES, spec_text
+from nfvportal.portal.accounts.fields import LostSecret
 from nfvportal.portal.audit.journal import current_recorder
 from nfvportal.portal.base.bulk_sql import rows_update, try_lock, unlock
 from nfvportal.portal.events.bulk_reactions import yields_to_storm
@@ -340,6 +341,8 @@ def held_roles_note(device_id: int, held: Iterable[str]) -> None:
 def desired_frames(sessions: Sequence[tuple[int, Mapping[str, int]]]) -> list[list[RoleState]]:
     """Return the desired states that each session has not sent yet, but no withdrawal that was carried out.
 
+    A spec that no key decrypts is left out, so the device keeps its own copy.
+
     Args:
         sessions: of each its device, and role -> the revision that it sent last.
     """
@@ -356,6 +359,6 @@ def desired_frames(sessions: Sequence[tuple[int, Mapping[str, int]]]) -> list[li
     frames = {
         state.pk: (state.role, state.revision, state.spec)
         for state in states.filter(pk__in=[pk for each in due for pk in each])
-        if state.spec is not None or not state.is_converged
+        if not isinstance(state.spec, LostSecret) and (state.spec is not None or not state.is_converged)
     }
     return [[frames[pk] for pk in each if pk in frames] for each in due]

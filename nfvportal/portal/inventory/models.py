@@ -305,7 +305,7 @@ class DesiredState(models.Model):
     device = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="desired_states")
     role = models.CharField(max_length=64)
     revision = models.PositiveIntegerField(default=1)
-    spec = SealedJSONField(null=True, blank=True)
+    spec = SealedJSONField(null=True, blank=True, is_replaceable=True)
     size_bytes = models.PositiveIntegerField(default=0)
     problem = models.CharField(max_length=1000, blank=True, default="")
     changed_at = models.DateTimeField(db_default=Now())

@@ -70,10 +70,10 @@ class Recipient(models.Model):
     """
 
     name = models.CharField(max_length=64, unique=True, help_text="A person, team or channel.")
-    address = SealedJSONField(editable=False, is_entered=True)
+    address = SealedJSONField(editable=False, is_replaceable=True)
     service = models.CharField(max_length=100, editable=False)
     address_shown = models.CharField("destination", max_length=300, editable=False)
-    secret = SealedJSONField(editable=False, default="", is_entered=True)
+    secret = SealedJSONField(editable=False, default="", is_replaceable=True)
     severity = models.CharField(max_length=16, choices=Severity.choices, default=Severity.WARNING)
     kinds = models.JSONField(default=list, blank=True, validators=[validate_kinds], help_text=KINDS_HELP)
     sites = models.ManyToManyField(

@@ -56,6 +56,22 @@ def test_the_stored_password_is_not_sent_to_a_new_endpoint():
     assert access_of(Cluster.objects.get()).password == "word"
 
 
+def test_a_password_whose_key_is_lost_is_entered_again(admin_client):
+    def change(**fields):
+        tag = admin_client.get(url).headers["ETag"]
+        return admin_client.patch(url, fields, content_type="application/json", headers={"If-Match": tag})
+
+    apply(example("cluster"))
+    Cluster.objects.update(user="monitor", secrets_sealed="with a key that is lost")
+    cluster = Cluster.objects.get()
+    url = f"/api/v1/cluster/clusters/{cluster.pk}/"
+    for page in ("", "edit/"):
+        assert admin_client.get(f"/cluster/{cluster.pk}/{page}", follow=True).status_code == 200
+    assert "enter it again" in change(user="monitor").text
+    assert change(password="word").status_code == 200
+    assert access_of(Cluster.objects.get()).password == "word"
+
+
 def test_new_endpoints_keep_the_automatic_repairs_that_the_file_lists():
     document = example("cluster")
     apply(document)

@@ -63,6 +63,9 @@ def test_a_changed_subscription_continues_where_it_stopped():
     row = Subscription.objects.get()
     assert (row.url, row.sent_seq, row.is_active) == (f"{URL}/2", 42, True)
     assert unseal(row.secret_sealed) == "the second signing secret"
+    Subscription.objects.update(secret_sealed="with a key that is lost")
+    assert apply(document()) == [f"update {SUBSCRIPTIONS} ids"]
+    assert unseal(Subscription.objects.get().secret_sealed) == "the first signing secret"
     assert apply({SUBSCRIPTIONS: []}, prune=True) == [f"delete {SUBSCRIPTIONS} ids"]
 
 

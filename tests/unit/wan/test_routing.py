@@ -176,6 +176,10 @@ def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(adm
         in admin.post(f"{path}change/", form | {"allowed_prefixes": "10.1.1.1/8"}).content
     )
     assert b"must be given again" in admin.post(f"{path}change/", form | {"address": "10.100.1.99"}).content
+    BgpNeighbour.objects.filter(pk=row.pk).update(password_sealed="with a key that is lost")
+    assert admin.get(f"{path}?neighbour={row.pk}", follow=True).status_code == 200
+    admin.post(f"{path}change/", form | {"password": "new phrase"})
+    assert BgpNeighbour.objects.get(pk=row.pk).password == "new phrase"
     admin.post(f"{path}change/", form | {"remove_password": "on"})
     assert BgpNeighbour.objects.get(pk=row.pk).password == ""
     admin.post(f"{path}change/", form | {"action": "delete"})

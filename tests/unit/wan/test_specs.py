@@ -3,12 +3,14 @@
 from typing import Any
 
 import pytest
+from cryptography.fernet import Fernet
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
+from apps.wan.services.pairs import pair_save
 from apps.wan.specs.gateway import PROBES_PER_S, gateway_spec, probe_interval_ms
 from apps.wan.specs.hosts import host_spec, traffic_spec
 from nfvportal.common.errors import InvalidInputError
@@ -122,6 +124,17 @@ def test_pair_that_is_incomplete_says_so_and_the_others_go_on() -> None:
     ]
     assert pairs[0].keys() == {"number", "name", "problem"}
     assert len(pairs[3]["links"]) == 2
+
+
+def test_saving_a_pair_replaces_its_probe_key_only_if_that_is_lost(pair, settings):
+    def saved_key():
+        pair_save(pair=SitePair.objects.get(pk=pair.pk), actor=None)
+        return _pairs("gw-a")[0]["probe"]["key"]
+
+    key = _pairs("gw-a")[0]["probe"]["key"]
+    assert saved_key() == key
+    settings.FIELD_KEYS = [Fernet.generate_key().decode()]
+    assert saved_key() != key
 
 
 def test_link_that_was_renamed_leaves_its_subnets_at_home_until_the_next_map(pair: SitePair) -> None:

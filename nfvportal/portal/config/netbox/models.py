@@ -53,7 +53,7 @@ class Source(models.Model):
 
     name = models.CharField(max_length=64, unique=True, validators=[validate_name])
     url = models.CharField("URL", max_length=300, help_text="For example https://netbox.example.net.")
-    token = SealedJSONField(editable=False, default="", is_entered=True)
+    token = SealedJSONField(editable=False, default="", is_replaceable=True)
     ca_certificate = models.TextField(
         "CA certificate",
         max_length=100_000,

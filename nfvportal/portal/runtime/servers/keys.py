@@ -26,7 +26,7 @@ class KeyMismatchError(Exception):
 
 def keys_problem() -> str:
     """Return how this server's keys differ from the recorded ones; empty if they fit, or none are recorded."""
-    if _is_built_in() or not _has_tables():
+    if is_database_built_in() or not _has_tables():
         return ""
     recorded = set(KeyFingerprint.objects.values_list("setting", "fingerprint"))
     own = {(FIELD_KEYS, _fingerprint(key)) for key in settings.FIELD_KEYS}
@@ -46,7 +46,7 @@ def server_register() -> None:
     Raises:
         KeyMismatchError: its keys do not fit; nothing is recorded.
     """
-    if _is_built_in():
+    if is_database_built_in():
         return
     with transaction.atomic():
         _lock()
@@ -98,7 +98,7 @@ def _fingerprint(key: str) -> str:
     return hmac.digest(key.encode(), b"nfvportal key fingerprint", "sha256").hex()[:16]
 
 
-def _is_built_in() -> bool:
+def is_database_built_in() -> bool:
     """No other server can use the database of ``nfvportal up``, and ``keys --accept`` cannot after a failed start."""
     return bool(connection.settings_dict["HOST"] == str(settings.PATHS.run))
 

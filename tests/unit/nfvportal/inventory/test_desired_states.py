@@ -6,6 +6,7 @@ from random import Random
 from typing import Any
 
 import pytest
+from cryptography.fernet import Fernet
 from django.db import connection, transaction
 
 from nfvportal.common.errors import InvalidInputError
@@ -61,6 +62,23 @@ def make(name: str, roles: list[str], note: str = "a") -> Device:
 def spec_of(device: Device, role: str = "test.one") -> Any:
     """Return what is stored."""
     return DesiredState.objects.get(device=device, role=role).spec
+
+
+def test_after_a_lost_key_specs_are_computed_again_or_left_on_the_device(settings, admin_client):
+    good, bad = make("a", ["test.one"]), make("b", ["test.one"])
+    marked_reconcile()
+    Device.objects.filter(pk=bad.pk).update(note="odd")
+    sessions = [(good.pk, {}), (bad.pk, {})]
+    keys, settings.FIELD_KEYS = settings.FIELD_KEYS, [Fernet.generate_key().decode()]
+    assert desired_frames(sessions) == [[], []]
+
+    assert devices_reconcile() == 2
+    spec = {"note": "a", "5": [1, 2]}
+    assert desired_frames(sessions) == [[("test.one", 2, spec)], []]
+    assert "must not be odd" in admin_client.get(bad.get_absolute_url()).text
+
+    settings.FIELD_KEYS = keys
+    assert spec_of(bad) == spec
 
 
 def test_a_change_is_computed_once_and_only_for_whom_it_concerns() -> None:

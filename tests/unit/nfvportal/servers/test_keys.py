@@ -62,11 +62,13 @@ def test_the_only_server_may_change_its_secret_key_but_not_lose_a_field_key(star
         start("a", secret_key="other", field_keys=[NEW])
 
 
-def test_the_built_in_database_accepts_any_keys_and_host_name(start, settings):
+def test_the_built_in_database_accepts_any_keys_and_host_name(start, settings, capsys):
     settings.PATHS = Paths(state=settings.PATHS.state, run=Path(connection.settings_dict["HOST"]))
     start("renamed", secret_key="other", field_keys=[NEW])
     assert Client().get("/readyz").status_code == 200
     assert not has_several_servers()
+    call_command("keys")
+    assert "Nothing was compared" in capsys.readouterr().out
 
 
 def test_a_field_key_is_rotated_one_server_at_a_time(start):

@@ -6,7 +6,7 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import transaction
 
 from nfvportal.portal.audit.services import audit_record
-from nfvportal.portal.runtime.servers.keys import keys_accept, keys_problem
+from nfvportal.portal.runtime.servers.keys import is_database_built_in, keys_accept, keys_problem
 
 
 class Command(BaseCommand):
@@ -25,6 +25,9 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Check, or record."""
+        if is_database_built_in():
+            self.stdout.write("Nothing was compared: the built-in database accepts any keys.")
+            return
         problem = keys_problem()
         if not problem:
             self.stdout.write("The keys match the database.")
