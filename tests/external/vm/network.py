@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from tests.bed.network import MPTCP_ON
 from tests.external.vm.images import Image, mac_address
 from tests.external.vm.machine import Machine
 from tests.external.vm.namespaces import Namespace
@@ -57,7 +58,9 @@ class Network:
         wire(self.hqhost, "eth0", f"{HQ_HOST}/24", self.hq, "lan0", "10.20.0.1/24")
 
     def add_namespace(self, name: str) -> Namespace:
-        return self.resources.enter_context(contextlib.closing(Namespace(name, self.folder, NAME_SERVER)))
+        space = self.resources.enter_context(contextlib.closing(Namespace(name, self.folder, NAME_SERVER)))
+        space.run(MPTCP_ON)
+        return space
 
     def plug(self, space: Namespace, interface: str, address: str, bridge: str) -> None:
         """Connect a namespace to one of the machines' bridges. Its port there is called ``NAME-INTERFACE``."""
