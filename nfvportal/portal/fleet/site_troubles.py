@@ -1,6 +1,7 @@
 """What is wrong at the sites of a staged change or agent update."""
 
 from collections.abc import Collection, Iterable
+from datetime import datetime
 
 from django.db.models import Q
 
@@ -11,12 +12,16 @@ from nfvportal.portal.inventory.models import Device, DeviceMark
 from nfvportal.portal.jobs.stages import Trouble
 
 
-def site_troubles(sites: Collection[int], *, is_update: bool = False) -> dict[str, Trouble]:
+def site_troubles(
+    sites: Collection[int], *, is_update: bool = False, restarted_at: datetime | None = None
+) -> dict[str, Trouble]:
     """Return what is wrong at some sites, each by a key that stays while it lasts.
 
     Args:
         is_update: the agents change, not their configuration. Another agent may describe the same failure differently,
             and its roles fail until it has installed their packages.
+        restarted_at: when the updated agents were back. An alarm that began earlier may pass: while a slow gateway's
+            agent restarts, its probes are missing.
     """
     devices = dict(Device.objects.filter(site__in=sites).values_list("pk", "name"))
     marked = DeviceMark.objects.filter(device_id__in=devices).values_list("device_id", flat=True)
@@ -38,8 +43,9 @@ def site_troubles(sites: Collection[int], *, is_update: bool = False) -> dict[st
     expected = [name for name, kind in KINDS.items() if is_update and kind.asks_for_update]
     for alarm in alarms.exclude(kind__in=expected).defer("memory", "history"):
         if alarm.device_id in devices or not alarm.felt_at.isdisjoint(sites):
+            may_pass = bool(restarted_at and alarm.began_at and alarm.began_at < restarted_at)
             found[f"alarm {alarm.pk}"] = Trouble(
-                f"New alarm for {alarm.subject}: {alarm.words}", alarm.is_open
+                f"New alarm for {alarm.subject}: {alarm.words}", alarm.is_open and not may_pass
             )
     return found
 

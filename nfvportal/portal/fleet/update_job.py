@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from django.db import transaction
 from django.db.models import Q, QuerySet
+from django.utils import timezone
 
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
@@ -139,14 +140,16 @@ class _Updated:
     def __init__(self) -> None:
         self.sites: set[int] = set()
         self.starts: dict[int, set[str]] = {}
+        self._restarted_at = timezone.now()
 
     def add(self, devices: Sequence[Device]) -> None:
+        self._restarted_at = timezone.now()
         self.sites |= {device.site_id for device in devices}
         self.starts |= {device.pk: set() for device in devices}
 
     def troubles(self) -> dict[str, Trouble]:
         """Return those of their sites, and of agents that do not stay up; these may look healthy in between."""
-        found = site_troubles(self.sites, is_update=True)
+        found = site_troubles(self.sites, is_update=True, restarted_at=self._restarted_at)
         rows = Device.objects.filter(pk__in=self.starts).values_list("pk", "name", "status", "boot_id")
         for pk, name, status, boot_id in rows:
             self.starts[pk].add(boot_id)

@@ -2,6 +2,7 @@
 
 import itertools
 import re
+from datetime import timedelta
 
 import pytest
 from django.utils import timezone
@@ -75,6 +76,23 @@ def test_an_alarm_that_asks_for_the_update_does_not_stop_it(update):
     for name in "ab":
         gateway(name)
     assert update(effect).result == {"updated": 2}
+
+
+@pytest.mark.parametrize(("began_s", "state"), [(-1, "succeeded"), (60, "failed")])
+def test_only_an_alarm_from_the_agents_restart_gets_time_to_close(update, monkeypatch, began_s, state):
+    def effect(pk):
+        now = timezone.now()
+        began_at = now + timedelta(seconds=began_s)
+        Alarm.objects.create(kind="wan.site_cut_off", device_id=pk, began_at=began_at, opened_at=now)
+
+    def close_while_watched(_):
+        if "watching" in Job.objects.get().message:
+            Alarm.objects.update(closed_at=timezone.now())
+
+    gateway("a")
+    monkeypatch.setattr(update_job, "BACK_WITHIN_S", 60.0)
+    monkeypatch.setattr(update_job.JobHandle, "checkpoint", close_while_watched)
+    assert update(effect).state == state
 
 
 def test_an_earlier_stage_is_still_watched(update):
