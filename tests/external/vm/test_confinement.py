@@ -63,11 +63,11 @@ def test_every_attempt_fails_and_traffic_continues(branch: Branch):
         assert gateway.run(SERVICE_STATE) == service
         wait_for_value(lambda: seen_as(host, HQ_HOST), HOST, "traffic passes the chain")
 
-        # systemd must be able to start the service again in its divided control group. The scopes stop too,
-        # or the next agent would adopt the running NFs.
+        # systemd must be able to start the service again in its divided control group. A stop ends the NFs,
+        # which a restart would keep running.
         gateway.run("""
             systemctl daemon-reload
-            systemctl stop nfvportal-agent 'nfvportal-*.scope'
+            systemctl stop nfvportal-agent
             systemctl start nfvportal-agent
         """)
         wait_for(lambda: len(reports()) > 1, "the NF reports again")
