@@ -50,6 +50,7 @@ GUARDED = "b1"  # its agent runs as under systemd
 # How long traffic may differ from the model after "applied": the other gateway and the providers' probes follow.
 SETTLE_S = 30
 REPAIR_ALARM_S = 1200
+ELECTION_S = 3  # the gateways exchange their keys, and VRRP listens for 0.7 s
 
 
 def mismatch(outcome, error, server, seen_as):
@@ -91,6 +92,11 @@ class Walk:
         found = self.check_reach(Model(self.state).on_standby())
         self._hand_over(STANDBY, site)
         return found
+
+    def _wait_elected(self):
+        """Wait out the first election. Until then the first gateway is shown as active, and either may win."""
+        until(self.limit_s, lambda: self.portal.pending(self.state), 1)
+        time.sleep(ELECTION_S)
 
     def _hand_over(self, old, new):
         operator = self.bed.operator
@@ -376,6 +382,8 @@ class Walk:
                 self.portal.by_file(before)
                 follow(after, before)
             if self.state["b2.standby"]:  # the model knows only the first gateway's public addresses
+                if not before["b2.standby"]:
+                    self._wait_elected()
                 self._hand_over(STANDBY, "b2")
             found["applied"] = until(self.limit_s, lambda: self.portal.pending(self.state), 1)
         applied_s = time.monotonic() - began
