@@ -58,6 +58,12 @@ _LINK_PROTOCOLS: Final = {
     4: ("udp sport 67 udp dport 68", "meta l4proto { 2, 112 }"),  # DHCP; IGMP and VRRP
     6: ("udp dport 546", "icmpv6 type { 130-136, 143 }", "meta l4proto 112"),  # DHCP; MLD and ND; VRRP
 }
+# A connection between sites with global IPv6 addresses takes the Internet when its route through the tunnels goes.
+# So being established admits only replies there, and a helper's connections.
+_KNOWN_CONNECTIONS: Final = {
+    4: ("ct state { established, related } accept",),
+    6: ("ct direction reply accept", "ct state related accept", "ct status expected accept"),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -395,7 +401,7 @@ def _firewall(
         "from_provider",
         "",
         *clamps,
-        "ct state { established, related } accept",
+        *_KNOWN_CONNECTIONS[version],
         *(f"{match} accept" for match in (*trusted, "ct status dnat")),
         _DROP_UNSOLICITED,
     )
