@@ -14,6 +14,7 @@ from apps.cluster.mapping import access_of
 from apps.cluster.models import Cluster
 from apps.cluster.services.clusters import (
     EDITABLE,
+    NEEDED_FOR,
     SECRETS,
     cluster_delete,
     cluster_fields,
@@ -30,9 +31,6 @@ from nfvportal.portal.accounts.sealing import can_unseal
 from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
-
-# TABLE: secret -> the field without which it is not stored.
-NEEDED_FOR = {"client_key": "client_certificate", "password": "user"}
 
 
 class ClusterConfigSerializer(ClusterSerializer):

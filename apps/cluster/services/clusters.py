@@ -35,6 +35,8 @@ EDITABLE: Final = (
     "tries_writes",
 )
 SECRETS: Final = ("client_key", "password")
+# TABLE: secret -> the field without which it is not stored.
+NEEDED_FOR = {"client_key": "client_certificate", "password": "user"}
 ENDPOINTS_MAX: Final = 20
 Actor = AbstractBaseUser | AnonymousUser
 
@@ -97,8 +99,7 @@ def cluster_check(*, cluster: Cluster, secrets: Mapping[str, str]) -> None:
 
 def _kept_access(cluster: Cluster, stored: Cluster, secrets: Mapping[str, str]) -> Access:
     """Return the stored secrets, if the cluster needs one that was not entered."""
-    needs = {"client_key": cluster.client_certificate, "password": cluster.user}
-    missing = [name for name in SECRETS if needs[name] and not secrets.get(name)]
+    missing = [name for name in SECRETS if getattr(cluster, NEEDED_FOR[name]) and not secrets.get(name)]
     if missing and stored.secrets_sealed and not can_unseal(stored.secrets_sealed):
         raise InvalidInputError(missing[0], LostSecret.ADVICE)
     return access_of(stored) if missing else Access()
