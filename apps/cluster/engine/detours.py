@@ -56,8 +56,11 @@ class Sizes:
 
     @property
     def passes_large(self) -> bool:
-        """Whether the last result is a large probe that arrived."""
-        return self._results[-1:] == [_Result.LARGE_PASSED]
+        """Whether the last two probes were large and arrived.
+
+        When a fault on all paths ends, a single one would favour a hub while the direct path has its small probe.
+        """
+        return self._results[-2:] == [_Result.LARGE_PASSED] * 2
 
     @property
     def is_suspect(self) -> bool:

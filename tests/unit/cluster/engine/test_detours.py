@@ -108,6 +108,11 @@ def test_large_packets_that_are_lost_on_every_path_start_no_detour_but_a_cut_doe
     assert {*play(detour, CUT, 100, no_large=ALL)[FAILED_AFTER:]} == {"c", "reset"}
 
 
+@pytest.mark.parametrize("rounds", range(1, 20))
+def test_large_packets_that_pass_again_on_every_path_start_no_detour(detour, rounds):
+    assert {*play(detour, ALL, rounds, no_large=ALL), *play(detour, ALL, 20)} == {DIRECT}
+
+
 @pytest.mark.parametrize("rounds", range(1, 12))
 def test_a_firewall_that_drops_syns_with_data_for_any_time_starts_no_detour(detour, rounds):
     assert {*play(detour, ALL, rounds, no_data=[DIRECT]), *play(detour, ALL, 20)} == {DIRECT}
