@@ -18,7 +18,7 @@ from apps.cluster.services.deployment_clients import client_issue
 from apps.cluster.services.deployments import deployment_create
 from apps.cluster.services.readings import reports_take
 from apps.cluster.services.server_reports import server_reports_store
-from nfvportal.agent.files import replace_json
+from nfvportal.agent.files import read_json, replace_json
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.models import Device, Interface, Site
 from nfvportal.server.tether import tether
@@ -107,9 +107,13 @@ class Service:
             desired = {
                 row.role: {"revision": row.revision, "spec": row.spec} for row in device.desired_states.all()
             }
-            if desired != self._sent.get(name):
+            path = self.root / name / "desired.json"
+            # After a withdrawal the agent rewrites the file, which can undo a newer change.
+            stored = read_json(path, {})
+            is_lost = any(one["spec"] and one != stored.get(role) for role, one in desired.items())
+            if is_lost or desired != self._sent.get(name):
                 self._sent[name] = desired
-                replace_json(self.root / name / "desired.json", desired)
+                replace_json(path, desired)
                 self.agents[name].send_signal(signal.SIGHUP)
             lines = (self.root / name / "journal.jsonl").read_text().split("\n")[self._offsets[name] : -1]
             self._offsets[name] += len(lines)

@@ -227,8 +227,13 @@ class Box:
         return [line["data"] for line in journal_of(self._directory) if line.get("event") == name]
 
     def wait_withdrawn(self) -> None:
-        """Wait until the agent has undone the classifier role."""
-        wait_until(lambda: ROLE not in (self._directory / "desired.json").read_text(), "the role has ended")
+        """Wait until the agent has undone the withdrawn roles, and forget them.
+
+        The agent rewrites ``desired.json`` after each withdrawal, so a repeated one could overwrite a later change.
+        """
+        path = self._directory / "desired.json"
+        self._desired = {role: one for role, one in self._desired.items() if one["spec"] is not None}
+        wait_until(lambda: json.loads(path.read_text()) == self._desired, "the roles have ended")
 
     def states(self) -> list[dict[str, Any]]:
         """Return all states that the classifier has reported."""
