@@ -119,12 +119,23 @@ def test_a_headquarters_behind_one_to_one_nat(operator):
     def endpoints():
         return run(*inside("b2-gw", "wg", "show", "all", "endpoints"))
 
+    def wait_called():
+        """Count handshake initiations: the endpoint shows one only until the agent's next pass."""
+        rule = f"ip saddr {HEADQUARTERS} meta l4proto udp @th,64,8 1 counter"
+        nft("b2-gw", f"table ip calls {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}")
+        try:
+            wait_until(
+                lambda: "packets 0 " not in nft("b2-gw", "list table ip calls"), "the headquarters calls"
+            )
+        finally:
+            nft("b2-gw", "delete table ip calls")
+
     alarm = rf"connects to the headquarters at {BEHIND_NAT}, a private address.*NAT"
     try:
         with headquarters_behind_nat():
             enter_address(f"{BEHIND_NAT}/30")
             wait_until(lambda: HEADQUARTERS not in endpoints(), "the branch uses the private address")
-            wait_until(lambda: HEADQUARTERS in endpoints(), "the headquarters calls it", every_s=0.1)
+            wait_called()
             wait_alarm(operator, alarm)
             assert not [text for text in operator.alarms() if "Repeated repairs" in text]
             enter_address(f"{HEADQUARTERS}/32")
