@@ -487,6 +487,7 @@ MANIFEST = AppManifest(
     # Raw samples: kept for days only, and larger than all other tables together.
     # Captures must not outlive their day in a backup.
     backup_excludes=["wan_linksample*", "wan_trafficbin*", "wan_toolrun"],
+    seeds=["apps.wan.services.probe_keys:lost_probe_keys_replace"],
     demo_seeds=["apps.wan.seeds:seed_demo"],
     demo=Demo("apps.wan.seeds:demo_setup", traffic_roles=["lab.traffic"]),
     settings={

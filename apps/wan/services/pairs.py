@@ -1,6 +1,5 @@
 """Site pairs with their links and virtual subnets: checked, saved and deleted as one."""
 
-import secrets
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -20,6 +19,7 @@ from apps.wan.services.former_links import links_join, links_remember
 from apps.wan.services.internet import internet_clean
 from apps.wan.services.maps import map_follow
 from apps.wan.services.port_forwards import forwards_check
+from apps.wan.services.probe_keys import new_probe_key
 from apps.wan.services.site_routes import policy_users_mark, site_routes_refresh
 from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.services.subnets import Subnet as Subnet
@@ -30,9 +30,8 @@ from apps.wan.specs.gateway import (
     probe_interval_ms,
 )
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.probe_codec import KEY_BYTES, MAX_LINKS
+from nfvportal.common.probe_codec import MAX_LINKS
 from nfvportal.plugins import PortUse
-from nfvportal.portal.accounts.sealing import can_unseal, seal
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
@@ -101,9 +100,7 @@ def _pair_save(
     before = pair_fields(stored) if stored else None
     links = [row.link for row in stored.links.all()] if links is None and stored else links or []
     subnets = subnets_of(stored) if subnets is None and stored else subnets or []
-    # Read under the lock, since a revocation replaces it. It is unreadable if a key of FIELD_KEYS is lost.
-    sealed = stored.probe_key_sealed if stored else pair.probe_key_sealed
-    pair.probe_key_sealed = sealed if can_unseal(sealed) else seal(secrets.token_hex(KEY_BYTES))
+    pair.probe_key_sealed = pair.probe_key_sealed or new_probe_key()
     fields_clean(pair)
     if others and not (stored and stored.headquarters_rank):
         subnets = _join(pair, subnets, others[0])
@@ -187,7 +184,7 @@ def _row_save(
         if (gateway := getattr(pair, field)).pk not in held:
             capacity_check(field, gateway)
     if stored:
-        pair.save(update_fields=(*EDITABLE, "probe_key_sealed"))
+        pair.save(update_fields=EDITABLE)
         return
     pair.pk = _free_number()
     try:

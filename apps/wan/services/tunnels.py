@@ -1,7 +1,6 @@
 """What gateways tell of their tunnels: public keys, which the other ends get, and how the tunnels are."""
 
 import re
-import secrets
 import time
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
@@ -14,12 +13,11 @@ from django.db.models import Q
 
 from apps.wan.models import SitePair, Standby, TunnelEnd, WanLink
 from apps.wan.services.announcements import LinkChange, announce_links
+from apps.wan.services.probe_keys import new_probe_key
 from apps.wan.services.reports import MAX_AT_S, known_links, listed_rows, moment_of, trust_test
 from apps.wan.services.rows import NAME
 from apps.wan.services.site_routes import with_peers_mark
 from apps.wan.services.standbys import with_standbys_mark
-from nfvportal.common.probe_codec import KEY_BYTES
-from nfvportal.portal.accounts.sealing import seal
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.fleet.southbound.sample_rows import Batch, number, text
 from nfvportal.portal.inventory.models import Device
@@ -106,6 +104,6 @@ def gateway_revoke(device: Device) -> None:
     )
     TunnelEnd.objects.filter(device=gateway).delete()
     for pair in pairs:
-        pair.probe_key_sealed = seal(secrets.token_hex(KEY_BYTES))
+        pair.probe_key_sealed = new_probe_key()
         pair.save(update_fields=["probe_key_sealed"])
     with_peers_mark([gateway.pk])

@@ -1,5 +1,6 @@
 """What gateways, hosts and senders shall do: each side's part, any number of branches, and what is wrong in words."""
 
+from pkgutil import resolve_name
 from typing import Any
 
 import pytest
@@ -10,10 +11,10 @@ from django.test.utils import CaptureQueriesContext
 from apps.wan.agent.host import parse_host_spec
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
-from apps.wan.services.pairs import pair_save
 from apps.wan.specs.gateway import PROBES_PER_S, gateway_spec, probe_interval_ms
 from apps.wan.specs.hosts import host_spec, traffic_spec
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.plugins.registry import registry
 from nfvportal.portal.inventory.desired_states import devices_reconcile
 from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link
 from tests.unit.wan.branches import branches_make, device_make, headquarters_make
@@ -126,15 +127,18 @@ def test_pair_that_is_incomplete_says_so_and_the_others_go_on() -> None:
     assert len(pairs[3]["links"]) == 2
 
 
-def test_saving_a_pair_replaces_its_probe_key_only_if_that_is_lost(pair, settings):
-    def saved_key():
-        pair_save(pair=SitePair.objects.get(pk=pair.pk), actor=None)
-        return _pairs("gw-a")[0]["probe"]["key"]
+def test_a_start_replaces_a_probe_key_only_if_that_is_lost(pair, settings):
+    def key_after_start():
+        for name in registry().seeds:
+            resolve_name(name)()
+        (key,) = {_pairs(gateway)[0]["probe"]["key"] for gateway in ("gw-a", "gw-b")}
+        return key
 
     key = _pairs("gw-a")[0]["probe"]["key"]
-    assert saved_key() == key
-    settings.FIELD_KEYS = [Fernet.generate_key().decode()]
-    assert saved_key() != key
+    settings.FIELD_KEYS = [Fernet.generate_key().decode(), *settings.FIELD_KEYS]
+    assert key_after_start() == key
+    settings.FIELD_KEYS = settings.FIELD_KEYS[:1]
+    assert key != key_after_start() == key_after_start()
 
 
 def test_link_that_was_renamed_leaves_its_subnets_at_home_until_the_next_map(pair: SitePair) -> None:
