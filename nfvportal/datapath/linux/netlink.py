@@ -38,6 +38,7 @@ FRA_SRC, FRA_IIFNAME, FRA_PRIORITY, FRA_TABLE, FRA_PROTOCOL = 2, 3, 6, 15, 21
 FRA_DST, FRA_FWMARK, FRA_SUPPRESS_PREFIXLEN, FRA_FWMASK = 1, 10, 14, 16
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_MASTER, IFLA_LINKINFO, IFLA_STATS64 = 1, 3, 4, 10, 18, 23
 IFLA_IFALIAS, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND = 20, 1, 4
+IFLA_OPERSTATE, IF_OPER_UP = 16, 6
 
 IFLA_STATS_LINK_64 = 1
 TCA_KIND, TCA_OPTIONS, TCA_STATS2, TCA_STATS_BASIC, TCA_STATS_QUEUE, TCA_STATS_APP = 1, 2, 7, 1, 3, 4
@@ -473,10 +474,21 @@ class Netlink:
 
     def link(self, name: str) -> Link | None:
         """Return the interface of a name; ``None`` if it does not exist."""
+        return _link(payload) if (payload := self._link_payload(name)) else None
+
+    def is_operational(self, name: str) -> bool:
+        """Return whether the kernel has handled an interface's carrier, and so has started its queues.
+
+        ``IFF_RUNNING`` does not show that: it is also set in the state *unknown*, which a new veth begins with.
+        """
+        attributes = dict(iter_attributes(self._link_payload(name)[16:]))
+        return attributes.get(IFLA_OPERSTATE) == bytes([IF_OPER_UP])
+
+    def _link_payload(self, name: str) -> bytes:
         asked = bytes(16) + pack_attribute(IFLA_IFNAME, name.encode() + b"\0")
         self._socket.send(pack_message(RTM_GETLINK, 0, asked))
         kind, _, payload = next(iter_messages(self._socket.recv(RECEIVE_BYTES)))
-        return _link(payload) if kind == RTM_NEWLINK else None
+        return payload if kind == RTM_NEWLINK else b""
 
     def links(self) -> dict[str, Link]:
         """Return all interfaces by name."""

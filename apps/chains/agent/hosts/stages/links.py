@@ -1,9 +1,7 @@
 """The veth pairs of stages. The agent's own process imports this, so it must not need the compiled fast path."""
 
-import fcntl
 import os
 import socket
-import struct
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -13,6 +11,7 @@ from apps.chains.agent.shared.interfaces import keep_stack_off
 from apps.chains.agent.shared.local_fabric import VETH_MTU
 from apps.chains.agent.shared.stage_ports import STAGE_INTERFACE, outer_ends
 from nfvportal.datapath.linux.commands import run_command
+from nfvportal.datapath.linux.netlink import Netlink
 from nfvportal.datapath.linux.numbers import DELETION_GROUP
 from nfvportal.datapath.linux.offloads import gro_wait_set, napi_threaded_set, udp_segmentation_off
 from nfvportal.datapath.linux.syscalls import offloads_off, offloads_on, set_interface_up
@@ -22,7 +21,6 @@ RUNNING_WITHIN_S: Final = 2.0
 GRO_WAIT_NS: Final = 100_000
 # Above this rate, a thread takes what follows a program off its CPU. Waking that would delay a lone packet.
 THREADED_FROM_PPS: Final = 10_000
-_SIOCGIFFLAGS, _IFF_RUNNING = 0x8913, 0x40
 _in_use: set[str] = set()
 
 
@@ -75,13 +73,9 @@ def bring_up(names: Iterable[str]) -> None:
 def wait_until_running(names: Iterable[str]) -> None:
     """Wait until interfaces take frames: the kernel drops them for a moment after the carrier has come."""
     deadline_s = time.monotonic() + RUNNING_WITHIN_S
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
+    with Netlink() as kernel:
         for name in names:
-            request = struct.pack("16s24x", name.encode())
-            while (
-                not struct.unpack_from("H", fcntl.ioctl(control, _SIOCGIFFLAGS, request), 16)[0]
-                & _IFF_RUNNING
-            ):
+            while not kernel.is_operational(name):
                 if time.monotonic() > deadline_s:
                     raise OSError(f"{name} does not come up")
                 time.sleep(0.001)
