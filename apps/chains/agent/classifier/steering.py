@@ -4,6 +4,7 @@ To change form is to change epoch, so nothing is reordered. A row never tells of
 empty once a *barrier* has passed it, a frame that goes in behind the last packet.
 """
 
+import itertools
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
@@ -46,9 +47,10 @@ class Steering:
         self.sockets: dict[int, RingSocket] = {}
         self._device, self._flows, self._poller, self._read = device, flows, poller, read
         self._wanted: dict[str, bool] = {}  # name -> whether it is a row
-        # By exit port: a row's last problem, and when it told that; until when its barrier is awaited.
+        # By exit port: a row's last problem, and when it told that; its barrier, and until when that is awaited.
         self._heard: dict[int, tuple[str, float]] = {}
-        self._barriers_s: dict[int, float] = {}
+        self._barriers: dict[int, tuple[bytes, float]] = {}
+        self._barrier_numbers = itertools.count()
 
     def follow_paths(self) -> None:
         """Note the stages of the installed paths."""
@@ -89,7 +91,7 @@ class Steering:
         for lan in map(self.numbers.pop, self._stale()):
             for port in (lan, lan + 1):
                 self._heard.pop(port, None)
-                self._barriers_s.pop(port, None)
+                self._barriers.pop(port, None)
                 self._poller.unwatch(self.sockets[port].fileno())
                 self.sockets.pop(port).close()
         free = [lan for lan in range(FIRST_PORT, SIDES_MAX, 2) if lan not in self.sockets]
@@ -119,8 +121,8 @@ class Steering:
         if not any(self._wanted.get(name) and port - lan in (0, 1) for name, lan in self.numbers.items()):
             return False
         if frame.startswith(BARRIER):
-            if port in self._barriers_s:
-                self._barriers_s[port] = time.monotonic() + OVERTAKEN_S
+            if port in self._barriers and frame == self._barriers[port][0]:
+                self._barriers[port] = frame, time.monotonic() + OVERTAKEN_S
             return True
         if report := StageReport.in_frame(frame):
             self._heard[port] = report.problem, time.monotonic()
@@ -134,16 +136,18 @@ class Steering:
         """Return whether a path's rows are empty, and send the next barrier if not. No flow may be offloaded."""
         rows, now_s = [one for one in stages if one.segment and one.segment.steps], time.monotonic()
         for row in rows:
-            if row.exit_port not in self._barriers_s:
+            if row.exit_port not in self._barriers:
                 if flow.in_flight:
                     return False
-                self._barriers_s[row.exit_port] = now_s + BARRIER_WITHIN_S
-                self.sockets[row.entry_port].send(BARRIER.ljust(60, b"\0"))
-            if now_s < self._barriers_s[row.exit_port]:
+                # Each is unique: a row cannot tell identical frames apart, even those of its two directions.
+                barrier = (BARRIER + next(self._barrier_numbers).to_bytes(8)).ljust(60, b"\0")
+                self._barriers[row.exit_port] = barrier, now_s + BARRIER_WITHIN_S
+                self.sockets[row.entry_port].send(barrier)
+            if now_s < self._barriers[row.exit_port][1]:
                 return False
         return True
 
     def forget_barriers(self, stages: Sequence[Route]) -> None:
         """Note that packets enter these stages again, or no longer matter."""
         for one in stages:
-            self._barriers_s.pop(one.exit_port, None)
+            self._barriers.pop(one.exit_port, None)
