@@ -83,7 +83,7 @@ class ClassifierLoop:
         self._steering = Steering(self._device, self._flows, self._poller, self._read_port)
         # By path: the epoch that the portal wants.
         self._active: Mapping[int, int] = {}
-        self._ports_due_s = 0.0
+        self._ports_due_s, self._ticked_us = 0.0, 0
         self._resolver = Resolver(self._plane.host_tables, self._send_link_frame)
         self._link_frames = LinkFrames(lambda route, frame: self._launch_on(route, frame, PROBE))
         # Those of a new spec, until they are adopted with its rules.
@@ -200,7 +200,7 @@ class ClassifierLoop:
         flow = self._flows[path]
         if flow.epoch == flow.wanted:
             self._steering.forget_barriers(self._plane.stages_of(path))
-        flow.wanted = epoch
+        flow.want(epoch)
         self._switch(path, flow)
 
     def _follow_forms(self) -> None:
@@ -425,8 +425,10 @@ class ClassifierLoop:
             self._follow_ports()
             self._follow_forms()
         now_us = self._waiter.time_us()
+        # After a pause of this process, packets that returned in time are unread until the next tick.
+        read_until_us, self._ticked_us = self._ticked_us, now_us
         for path, flow in self._flows.items():
-            flow.give_up(now_us, 2 * self._timeout_us(path, flow))
+            flow.give_up(read_until_us, 2 * self._timeout_us(path, flow))
             self._switch(path, flow)
         for side, fragments in enumerate(self._fragments):
             for frame in fragments.overdue(now_us):

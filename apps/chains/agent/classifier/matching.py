@@ -125,6 +125,12 @@ class PathFlow:
         """Packets under way."""
         return sum(route.in_flight for route in self.routes)
 
+    def want(self, epoch: int) -> None:
+        """Set the epoch that follows. A change that is called off leaves no deadline for the next one."""
+        self.wanted = epoch
+        if epoch == self.epoch:
+            self.wait_until_us = 0
+
     def give_up(self, now_us: int, timeout_us: int) -> None:
         """Count what is under way for too long as timed out."""
         self.counters["timed_out"] += sum(route.give_up(now_us - timeout_us) for route in self.routes)

@@ -1,14 +1,18 @@
 """The classifier's decisions: rules, what is in flight, and when an epoch follows another."""
 
+import time
 from ipaddress import ip_network
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
+from apps.chains.agent.classifier.loop import ClassifierLoop
 from apps.chains.agent.classifier.matching import PathFlow, Rules, try_switch
+from apps.chains.agent.shared.plane import PlaneContext, Poller
 from apps.chains.agent.shared.runs import Device
 from apps.chains.engine.fields import Field
 from apps.chains.engine.hybrid import Nf, Series
@@ -187,6 +191,29 @@ def test_an_epoch_waits_until_nothing_is_in_flight_or_too_long() -> None:
     assert not try_switch(flow, 1099, 1000)
     assert try_switch(flow, 1100, 1000)
     assert (flow.epoch, flow.in_flight, flow.counters["timed_out"]) == (3, 0, 1)
+
+
+def test_a_change_that_is_called_off_leaves_no_deadline_for_the_next() -> None:
+    path = Path()
+    path.send(1)
+    path.flow.want(2)
+    assert not try_switch(path.flow, 10, 1000)
+    path.flow.want(1)
+    path.flow.want(2)
+    assert not try_switch(path.flow, 5000, 1000)
+
+
+def test_the_classifier_reads_before_it_gives_up_after_its_own_pause(monkeypatch) -> None:
+    path, loop = Path(), ClassifierLoop(PlaneContext(Device(CLASSIFIER), Poller(), print, print))
+    loop._fabric, loop._has_fabric, loop._flows[7] = Mock(), True, path.flow
+    loop.tick(0)
+    sent_ns = time.time_ns()
+    path.send(2, sent_ns // 1000)
+    monkeypatch.setattr(time, "time_ns", lambda: sent_ns + 10**10)
+    loop.tick(0)
+    path.come(1)
+    loop.tick(0)
+    assert (path.flow.counters["out"], path.flow.counters["timed_out"]) == (1, 1)
 
 
 @given(st.lists(st.sampled_from(["send", "back", "drop", "skip", "again"]), max_size=60))
