@@ -85,7 +85,7 @@ slow)
 esac
 
 if [ -n "$failed" ]; then
-    echo "FAILED: ${failed#, }" >&2
+    echo "FAILED: ${failed#, }, on Linux $(uname -r)" >&2
     exit 1
 fi
 echo "All checks passed in $(($(date +%s) - started_s)) s."

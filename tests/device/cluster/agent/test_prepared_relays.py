@@ -85,7 +85,7 @@ def assert_stays_direct(bed, start, end, why):
         return int(re.search(r"packets (\d+)", bed.run("router", "nft", "list chain ip bed forward"))[1])
 
     wait_until(lambda: count() > 2 * 2 * 7, "enough probes were sent", every_s=0.5)
-    assert (relayed(bed), reported_detours(bed)) == (set(), []), why
+    assert (relayed(bed), reported_detours(bed)[:1]) == (set(), []), why
     bed.heal()
 
 
