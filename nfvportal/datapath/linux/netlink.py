@@ -37,8 +37,8 @@ NHA_ID, NHA_OIF, NHA_GATEWAY = 1, 5, 6
 FRA_SRC, FRA_IIFNAME, FRA_PRIORITY, FRA_TABLE, FRA_PROTOCOL = 2, 3, 6, 15, 21
 FRA_DST, FRA_FWMARK, FRA_SUPPRESS_PREFIXLEN, FRA_FWMASK = 1, 10, 14, 16
 IFLA_ADDRESS, IFLA_IFNAME, IFLA_MTU, IFLA_MASTER, IFLA_LINKINFO, IFLA_STATS64 = 1, 3, 4, 10, 18, 23
-IFLA_IFALIAS, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND = 20, 1, 4
-IFLA_OPERSTATE, IF_OPER_UP = 16, 6
+IFLA_OPERSTATE, IFLA_IFALIAS, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND = 16, 20, 1, 4
+IF_OPER_UP = b"\x06"
 
 IFLA_STATS_LINK_64 = 1
 TCA_KIND, TCA_OPTIONS, TCA_STATS2, TCA_STATS_BASIC, TCA_STATS_QUEUE, TCA_STATS_APP = 1, 2, 7, 1, 3, 4
@@ -149,6 +149,7 @@ class Link:
         is_promiscuous: by its flag; packet sockets do not count.
         master: index of the bridge, bond or VRF that it is a port of, else 0; ``master_kind``: e.g. ``bridge``.
         kind: the driver of a virtual interface, e.g. ``wireguard``.
+        is_operational: its queues have started. ``IFF_RUNNING`` is set earlier, in a new veth's state *unknown*.
     """
 
     name: str
@@ -163,6 +164,7 @@ class Link:
     master_kind: str
     kind: str = ""
     alias: str = ""
+    is_operational: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -474,21 +476,10 @@ class Netlink:
 
     def link(self, name: str) -> Link | None:
         """Return the interface of a name; ``None`` if it does not exist."""
-        return _link(payload) if (payload := self._link_payload(name)) else None
-
-    def is_operational(self, name: str) -> bool:
-        """Return whether the kernel has handled an interface's carrier, and so has started its queues.
-
-        ``IFF_RUNNING`` does not show that: it is also set in the state *unknown*, which a new veth begins with.
-        """
-        attributes = dict(iter_attributes(self._link_payload(name)[16:]))
-        return attributes.get(IFLA_OPERSTATE) == bytes([IF_OPER_UP])
-
-    def _link_payload(self, name: str) -> bytes:
         asked = bytes(16) + pack_attribute(IFLA_IFNAME, name.encode() + b"\0")
         self._socket.send(pack_message(RTM_GETLINK, 0, asked))
         kind, _, payload = next(iter_messages(self._socket.recv(RECEIVE_BYTES)))
-        return payload if kind == RTM_NEWLINK else b""
+        return _link(payload) if kind == RTM_NEWLINK else None
 
     def links(self) -> dict[str, Link]:
         """Return all interfaces by name."""
@@ -580,6 +571,7 @@ def _link(payload: bytes) -> Link:
         master_kind=_text(details.get(IFLA_INFO_SLAVE_KIND, b"")),
         kind=_text(details.get(IFLA_INFO_KIND, b"")),
         alias=_text(attributes.get(IFLA_IFALIAS, b"")),
+        is_operational=attributes.get(IFLA_OPERSTATE) == IF_OPER_UP,
     )
 
 

@@ -75,7 +75,7 @@ def wait_until_running(names: Iterable[str]) -> None:
     deadline_s = time.monotonic() + RUNNING_WITHIN_S
     with Netlink() as kernel:
         for name in names:
-            while not kernel.is_operational(name):
+            while not ((link := kernel.link(name)) and link.is_operational):
                 if time.monotonic() > deadline_s:
                     raise OSError(f"{name} does not come up")
                 time.sleep(0.001)
