@@ -18,6 +18,7 @@ from nfvportal.datapath.linux.netlink import (
 from nfvportal.datapath.linux.trace_records import Packet
 
 RTA_SRC, RTA_IIF, RTA_MARK, RTA_VIA, RTA_IP_PROTO, RTA_SPORT, RTA_DPORT = 2, 3, 16, 18, 27, 28, 29
+RTAX_LOCK = 1
 RTM_F_LOOKUP_TABLE, RTM_F_FIB_MATCH = 0x1000, 0x2000
 ROUTE_BROADCAST, ROUTE_ANYCAST, ROUTE_MULTICAST = 3, 4, 5
 NOT_FORWARDED: Final = (netlink.ROUTE_LOCAL, ROUTE_BROADCAST, ROUTE_ANYCAST, ROUTE_MULTICAST)
@@ -35,6 +36,7 @@ class Found:
     gateway: str = ""
     table: int = 0
     prefix_length: int = 0
+    is_mtu_locked: bool = False
 
 
 class RouteLookup(Netlink):
@@ -52,9 +54,10 @@ class RouteLookup(Netlink):
             more.append(pack_attribute(RTA_DPORT, packet.destination_port.to_bytes(2)))
         return self._lookup(packet.destination, b"".join(more), mark, has_source=True, tos=packet.dscp << 2)
 
-    def sending(self, destination: str, source: str = "", mark: int = 0) -> Found:
-        """Return the route of a packet that the device sends."""
+    def sending(self, destination: str, source: str = "", mark: int = 0, protocol: int = 0) -> Found:
+        """Return the route of a packet that the device sends. Without a protocol, IPv4 assumes UDP."""
         more = _address(RTA_SRC, source) if source else b""
+        more += pack_attribute(RTA_IP_PROTO, bytes([protocol])) if protocol else b""
         return self._lookup(destination, more, mark, has_source=bool(source))
 
     def has_specific_route(self, destination: str) -> bool:
@@ -99,12 +102,15 @@ class RouteLookup(Netlink):
             for each in (netlink.RTA_OIF, netlink.RTA_TABLE)
         )
         gateway = attributes.get(netlink.RTA_GATEWAY) or attributes.get(RTA_VIA, b"")[2:]
+        metrics = dict(iter_attributes(attributes.get(netlink.RTA_METRICS, b"")))
+        locked = int.from_bytes(metrics.get(RTAX_LOCK, b""), sys.byteorder)
         return Found(
             kind=payload[7],
             interface=socket.if_indextoname(index) if index else "",
             gateway=str(ip_address(gateway)) if gateway else "",
             table=table,
             prefix_length=payload[1],
+            is_mtu_locked=bool(locked & 1 << netlink.RTAX_MTU),
         )
 
 

@@ -245,6 +245,16 @@ class Bed:
         """Drop the matching packets between two hosts, in both directions."""
         self.rule(*(f"iifname {a} oifname {b} {match} drop" for a, b in ((one, other), (other, one))))
 
+    def mtu_set(self, name: str, mtu_bytes: int) -> None:
+        """Set the router's MTU towards a host, and make all hosts forget what they have learnt.
+
+        Hosts do not learn an MTU below a minimum, 552 or 1,280 by kernel. They let the router fragment instead.
+        """
+        route = self.hosts[name].address, "dev", name, "mtu", "lock", str(mtu_bytes)
+        self.run("router", "ip", "route", "replace", *route)
+        for host in self.hosts:
+            self.run(host, "ip", "route", "flush", "cache")
+
     def heal(self) -> None:
         """Remove all rules."""
         self.run("router", "nft", "flush chain ip bed forward")

@@ -193,24 +193,25 @@ def test_large_packets_dropped_everywhere_stop_all_writes(count: int) -> None:
 
 
 @sizes(3)
-@pytest.mark.parametrize("remedy", ["mss clamping", "path mtu discovery"])
-def test_a_small_mtu_that_tcp_adapts_to_is_no_fault(count: int, remedy: str) -> None:
+@pytest.mark.parametrize(
+    ("remedy", "mtu_bytes", "probe_bytes"),
+    [("mss clamping", 1200, [1200]), ("path mtu discovery", 1300, [1300]), ("fragments", 500, [552, 1280])],
+)
+def test_a_small_mtu_that_tcp_adapts_to_is_no_fault(count, remedy, mtu_bytes, probe_bytes):
     with etcd_bed(count) as bed:
         if remedy == "mss clamping":
-            bed.rule("tcp flags & syn == syn tcp option maxseg size set 1160", f"{LARGE} drop")
+            bed.rule(f"tcp flags & syn == syn tcp option maxseg size set {mtu_bytes - 40}", f"{LARGE} drop")
             for host in bed.hosts.values():  # no connection may predate the rule
                 host.etcd.kill()
                 host.etcd.wait()
             for name in bed.hosts:
                 bed.etcd_start(name)
         else:
-            bed.run(
-                "router", "ip", "route", "add", bed.hosts["m2"].address, "dev", "m2", "mtu", "lock", "1200"
-            )
+            bed.mtu_set("m2", mtu_bytes)
         bed.register()
         bed.until(
             lambda line: line.cluster.reports.filter(
-                checks__m2__size_bytes=1200, checks__m2__size_passes=True
+                checks__m2__size_bytes__in=probe_bytes, checks__m2__size_passes=True
             ),
             "the probes adapt",
         )

@@ -10,13 +10,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from apps.cluster.engine.peer_checks import PortState
-from nfvportal.agent.probe_socket import IP_MTU_DISCOVER
 from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
 
 # All attempts must fail: at 20 % loss in each direction, that happens by chance in 3 of 10,000 probes.
 ATTEMPTS: Final = 8
 ATTEMPT_EVERY_S: Final = 0.2
-IP_PMTUDISC_DO: Final = 2
+IP_MTU: Final = 14
 HEADERS_BYTES: Final = 40
 SMALL_BYTES: Final = HEADERS_BYTES + 2  # shows whether SYNs with data pass at all
 TIMESTAMPS_BYTES: Final = 12
@@ -92,7 +91,10 @@ def size_probe(local: str, peer: Endpoint, size_bytes: int) -> bool | None:
 
 
 def _is_acknowledged(local: str, peer: Endpoint, size_bytes: int, attempts: int) -> bool:
-    """Send a padded SYN from a reserved port. No socket is connected there, so the kernel resets the response."""
+    """Send a padded SYN from a reserved port. No socket is connected there, so the kernel resets the response.
+
+    The kernel decides whether routers may fragment it, as it does for the member's own packets.
+    """
     with (
         socket.socket() as reserved,
         socket.socket(socket.AF_INET, socket.SOCK_RAW, socket.IPPROTO_TCP) as raw,
@@ -100,9 +102,10 @@ def _is_acknowledged(local: str, peer: Endpoint, size_bytes: int, attempts: int)
         reserved.bind((local, 0))
         own = reserved.getsockname()
         attach(raw, _only_to(own[1]))
-        raw.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_DO)
         raw.bind((local, 0))
         raw.connect((peer[0], 0))
+        if raw.getsockopt(socket.IPPROTO_IP, IP_MTU) < size_bytes:
+            raise OSError(errno.EMSGSIZE, "the path MTU has just been lowered")
         raw.setblocking(False)
         with suppress(BlockingIOError):
             while raw.recv(1):  # other traffic, queued before the filter was attached

@@ -55,9 +55,11 @@ def hops_probe(
     return received, returned
 
 
-def ip_header(source: str, destination: str, protocol: int, payload_bytes: int) -> bytes:
-    """Return an IPv4 header that forbids fragmentation."""
-    fields = 0x45, IP_HEADER.size + payload_bytes, _DONT_FRAGMENT, 64, protocol
+def ip_header(
+    source: str, destination: str, protocol: int, payload_bytes: int, *, may_fragment: bool = False
+) -> bytes:
+    """Return an IPv4 header."""
+    fields = 0x45, IP_HEADER.size + payload_bytes, 0 if may_fragment else _DONT_FRAGMENT, 64, protocol
     ends = socket.inet_aton(source), socket.inet_aton(destination)
     return IP_HEADER.pack(*fields, -int.from_bytes(IP_HEADER.pack(*fields, 0, *ends)) % 0xFFFF, *ends)
 

@@ -10,15 +10,18 @@ import socket
 import struct
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
+from pathlib import Path
 from typing import Final
 
 from apps.cluster.agent.probes.syn_probes import HEADERS_BYTES, Endpoint, padded_syn
 from apps.cluster.agent.relay.hop_probes import IP_HEADER, ip_header
 from apps.cluster.agent.relay.prepared_routes import Mesh
 from apps.cluster.engine.detours import DIRECT
+from nfvportal.datapath.linux.route_lookup import RouteLookup
 from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
 
 READ_MAX: Final = 1000
+_NO_MTU_DISCOVERY: Final = Path("/proc/sys/net/ipv4/ip_no_pmtu_disc")
 _RESPONSE: Final = struct.Struct("!12x4s6xH4xI")  # source address, destination port, acknowledged number
 _FLAGS_AT, _SYN_ACK = IP_HEADER.size + 13, 0x12
 
@@ -47,16 +50,26 @@ class SizeProbes:
             self._responses.setsockopt(socket.IPPROTO_IP, socket.IP_HDRINCL, 1)
             for opened in (self._direct, self._tunnel, self._responses):
                 opened.bind((mesh.own, 0))
+            self._routes = stack.enter_context(RouteLookup())
             self.close = stack.pop_all().close
 
     def send(self, path: str, port: int, peer: Endpoint, size_bytes: int) -> None:
         """Send a packet of this size from a source port."""
         number = secrets.randbits(32)
         segment = padded_syn((self._own, port), peer, size_bytes - HEADERS_BYTES, number)
-        packet = ip_header(self._own, peer[0], socket.IPPROTO_TCP, len(segment)) + segment
+        may_fragment = not path and self._may_fragment(peer[0])
+        header = ip_header(self._own, peer[0], socket.IPPROTO_TCP, len(segment), may_fragment=may_fragment)
         self._sent[peer[0], port] = number, size_bytes, path
         with suppress(OSError):  # lost already on this host
-            (self._tunnel if path else self._direct).sendto(packet, (path or peer[0], 0))
+            (self._tunnel if path else self._direct).sendto(header + segment, (path or peer[0], 0))
+
+    def _may_fragment(self, peer: str) -> bool:
+        """Whether TCP lets routers fragment its packets on the direct path, which ICMP always takes.
+
+        A route's MTU is locked by its owner, or by the kernel when a router reports one below the minimum.
+        """
+        route = self._routes.sending(peer, self._own, protocol=socket.IPPROTO_ICMP)
+        return route.is_mtu_locked or int(_NO_MTU_DISCOVERY.read_text()) != 0
 
     def acknowledged(self) -> Iterator[tuple[str, str, int]]:
         """Yield the peer, the path and the size of each probe that has arrived."""

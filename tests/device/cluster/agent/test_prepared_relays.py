@@ -22,7 +22,8 @@ NO_FORWARDING = (
     "add table ip host; add chain ip host forward { type filter hook forward priority 0; policy drop; }"
 )
 STATEFUL = "table ip host { chain in { type filter hook input priority 0; ct state invalid drop; }; }"
-LARGE = "ip length > 1200"
+NO_ICMP_ERRORS = "table ip silent { chain out { type filter hook output priority 0; ip protocol 1 drop; }; }"
+LARGE = "ip length > 1300"
 
 
 def test_agents_bypass_a_cut_by_themselves():
@@ -89,9 +90,9 @@ def assert_stays_direct(bed, start, end, why):
     bed.heal()
 
 
-def mtu_set(bed, name, verb):
-    """Make the router report a smaller MTU towards a host, or stop that."""
-    bed.run("router", "ip", "route", verb, bed.hosts[name].address, "dev", name, "mtu", "lock", "1200")
+def discovery_set(bed, is_on):
+    for name in bed.hosts:
+        bed.run(name, "sh", "-c", f"echo {int(not is_on)} >/proc/sys/net/ipv4/ip_no_pmtu_disc")
 
 
 def test_agents_bypass_the_loss_of_large_packets_and_nothing_that_resembles_it():
@@ -108,15 +109,22 @@ def test_agents_bypass_the_loss_of_large_packets_and_nothing_that_resembles_it()
         assert_stays_direct(bed, leader, follower, "the UDP probes are blocked")
         bed.drop(leader, follower, "tcp flags syn ip length != 60")
         assert_stays_direct(bed, leader, follower, "a firewall drops every SYN with data")
-        bed.rule("tcp flags & syn == syn tcp option maxseg size set 1160")
+        bed.rule("tcp flags & syn == syn tcp option maxseg size set 1260")
         bed.drop(leader, follower, LARGE)
         assert_stays_direct(bed, leader, follower, "the MSS is clamped to a small MTU")
-        mtu_set(bed, follower, "add")
+        bed.mtu_set(follower, 1300)
         assert_stays_direct(bed, leader, follower, "path MTU discovery finds a small MTU")
-        assert "mtu 1200" in bed.run(leader, "ip", "route", "get", bed.hosts[follower].address)
-        mtu_set(bed, follower, "delete")
-        for name in bed.hosts:
-            bed.run(name, "ip", "route", "flush", "cache")
+        assert "mtu 1300" in bed.run(leader, "ip", "route", "get", bed.hosts[follower].address)
+        bed.mtu_set(follower, 500)
+        assert_stays_direct(bed, leader, follower, "the MTU is too small to learn, so the router fragments")
+        assert "mtu lock" in bed.run(leader, "ip", "route", "get", bed.hosts[follower].address)
+        discovery_set(bed, is_on=False)
+        bed.run("router", "nft", NO_ICMP_ERRORS)
+        bed.mtu_set(follower, 1300)
+        assert_stays_direct(bed, leader, follower, "the hosts let the router fragment, which reports no MTU")
+        bed.mtu_set(follower, 1500)
+        bed.run("router", "nft", "delete table ip silent")
+        discovery_set(bed, is_on=True)
         bed.rule(f"{LARGE} drop")
         bed.until(lambda line: states(line) == ["failing"] * 3, "the detours drop large packets too")
         assert_stays_direct(bed, leader, follower, "no detour is better")
@@ -139,7 +147,7 @@ def test_agents_bypass_the_loss_of_large_packets_and_nothing_that_resembles_it()
         assert Alarm.objects.filter(kind="cluster.link_relayed", lasts=True), "routes outlast their agents"
         bed.muted = set()
 
-        mtu_set(bed, follower, "add")
+        bed.mtu_set(follower, 1300)
         wait_until(lambda: not relayed(bed), "both return once the router reports the MTU", every_s=0.5)
         wait_until(lambda: bed.writable(100_000, timeout_s=10) == {*bed.hosts}, "large writes still succeed")
         bed.until(lambda _: not alarms.exists(), "the alarm ends")
