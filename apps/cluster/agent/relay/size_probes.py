@@ -10,7 +10,6 @@ import socket
 import struct
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
-from pathlib import Path
 from typing import Final
 
 from apps.cluster.agent.probes.syn_probes import HEADERS_BYTES, Endpoint, padded_syn
@@ -18,10 +17,10 @@ from apps.cluster.agent.relay.hop_probes import IP_HEADER, ip_header
 from apps.cluster.agent.relay.prepared_routes import Mesh
 from apps.cluster.engine.detours import DIRECT
 from nfvportal.datapath.linux.route_lookup import RouteLookup
+from nfvportal.datapath.linux.sysctls import read_sysctl
 from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
 
 READ_MAX: Final = 1000
-_NO_MTU_DISCOVERY: Final = Path("/proc/sys/net/ipv4/ip_no_pmtu_disc")
 _RESPONSE: Final = struct.Struct("!12x4s6xH4xI")  # source address, destination port, acknowledged number
 _FLAGS_AT, _SYN_ACK = IP_HEADER.size + 13, 0x12
 
@@ -69,7 +68,7 @@ class SizeProbes:
         A route's MTU is locked by its owner, or by the kernel when a router reports one below the minimum.
         """
         route = self._routes.sending(peer, self._own, protocol=socket.IPPROTO_ICMP)
-        return route.is_mtu_locked or int(_NO_MTU_DISCOVERY.read_text()) != 0
+        return route.is_mtu_locked or read_sysctl("net/ipv4/ip_no_pmtu_disc") not in ("", "0")
 
     def acknowledged(self) -> Iterator[tuple[str, str, int]]:
         """Yield the peer, the path and the size of each probe that has arrived."""
