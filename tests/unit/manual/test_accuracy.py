@@ -10,6 +10,8 @@ from apps.chains.engine.programs import parsing
 from apps.chains.formats.definition import Definition, MatchJson, NfJson
 from apps.slices.formats.request import FIELDS as SLICE_FIELDS
 from nfvportal.plugins import AppManifest
+from nfvportal.portal.config.engine import sections_for
+from nfvportal.portal.config.section import SystemActor
 from nfvportal.portal.web.manual.pages import DOCS_DIR
 
 PAGES = [DOCS_DIR.parent / "README.md", *sorted(DOCS_DIR.rglob("*.md"))]
@@ -66,6 +68,16 @@ def test_every_field_has_a_row(page: str, heading: str, fields: Iterable[str]) -
     section = text.partition(f"# {heading}\n")[2].partition("\n## ")[0]
     first_cells = " ".join(re.findall(r"^\| (`[^|]*)", section, re.MULTILINE))
     assert set(fields) - set(re.findall(r"\w+", first_cells)) == set()
+
+
+def test_every_configuration_section_is_listed_with_its_key():
+    table = (DOCS_DIR / "reference" / "configuration.md").read_text().split("\n## ")[1]
+    listed = {
+        name: tuple(re.findall(r"`(\w+)`", key))
+        for names, key in re.findall(r"^\| (`[^|]*)\|([^|]*)", table, re.MULTILINE)
+        for name in re.findall(r"`([\w.]+)`", names)
+    }
+    assert listed == {section.name: section.key for section in sections_for(SystemActor(""))}
 
 
 def test_no_table_cell_is_a_paragraph():
