@@ -128,6 +128,14 @@ class Bed:
         wait_until(lambda: not pids_of(device), "the agent's processes end")
         start()
 
+    def wait_faultless(self) -> None:
+        """Wait until no site has a cause of alarm. A bed needs this if its tests run jobs in stages.
+
+        ``scenario`` deletes all alarms. A fault that lasts would return as a new alarm, and stop such a job.
+        """
+        faults = "SELECT 1 FROM alarms_alarm WHERE lasts AND COALESCE(site_id, device_id) IS NOT NULL"
+        self.operator.wait(lambda: not self.portal.ask(faults), "no site has a fault")
+
     @contextmanager
     def scenario(self) -> Iterator["Bed"]:
         """Undo a block: its programs, its machines, its changes to the configuration, and its alarms.

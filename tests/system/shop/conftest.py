@@ -9,4 +9,5 @@ from tests.bed.internet import shop_company
 @pytest.fixture(scope="package")
 def whole_bed():
     with new_bed(shop_company) as bed:
+        bed.wait_faultless()
         yield bed
