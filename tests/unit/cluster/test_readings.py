@@ -30,7 +30,7 @@ def test_a_cluster_loses_a_member_then_its_leader_then_answers_no_more() -> None
         _post(client, name="gone", endpoints=[f"http://127.0.0.1:{free_port()}"])
         clusters_read()
         row = Cluster.objects.get(name="control")
-        since = row.leader_since
+        since, term = row.leader_since, row.leader_term
         assert row.members.count() == 3
         assert cluster_line(cluster_list().get(pk=row.pk)).state == "up"
         assert f"Leader {row.leader} since" in client.get(f"/cluster/{row.pk}/").content.decode()
@@ -43,8 +43,14 @@ def test_a_cluster_loses_a_member_then_its_leader_then_answers_no_more() -> None
             row.refresh_from_db()
             return row.leader
 
-        wait_until(lambda: leader_now() in ("b", "c"), "another leads", every_s=0.2)
-        assert (row.leader_since == since) == (row.leader_term == 2)
+        def have_agreed() -> bool:
+            """During an election, one member may know the new leader before the other does."""
+            leader = leader_now()
+            reported = row.members.filter(problem="").values_list("leader", "term")
+            return leader in ("b", "c") and list(reported) == [(leader, row.leader_term)] * 2
+
+        wait_until(have_agreed, "both others follow the same leader", every_s=0.2)
+        assert (row.leader_since == since) == (row.leader_term == term)
         assert "connection refused" in row.members.get(name="a").problem
         assert _lasting(row) == {"cluster.member_silent"}
 
