@@ -39,10 +39,10 @@ quick: ## test without mypy and the demo, and with few Hypothesis examples
 test-long: ## test and test-slow, with full repetition counts and a random Hypothesis search
 	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-slow
 
-test-walk: ## random changes on three gateways, checked against a model of the manual (SEED=1 STEPS=200)
+test-walk: ## every pair of features, then random changes on three gateways, checked against a model of the manual (SEED=1 STEPS=200 PAIRS=yes)
 	$(SETUP) test
 	$(SETUP) loops
-	@exec $(PYTHON) -m tests.system.walk.session --seed $(or $(SEED),1) --steps $(or $(STEPS),200)
+	@exec $(PYTHON) -m tests.system.walk.session --seed $(or $(SEED),1) --steps $(or $(STEPS),200) --pairs $(or $(PAIRS),yes)
 
 test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power and debian12' selects some)
 	$(SETUP) test

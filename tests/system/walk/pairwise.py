@@ -13,6 +13,7 @@ from tests.system.walk.state import (
     UDP,
     ZONES,
 )
+from tests.system.walk.steps import SPARES
 
 FEATURES = {
     "internet": ("local", "headquarters", "off"),
@@ -113,3 +114,17 @@ def configurations():
                 }
             state |= {f"{site}.{name}": value for name, value in own.items() if name != "via"}
         yield state
+
+
+def steps_through(states, walk):
+    """Yield a file for each state. Each kind of spare takes over once, at a branch in mode "headquarters"."""
+    untried = list(SPARES)
+    for state in states:
+        changed = {key: value for key, value in state.items() if value != walk.state[key]}
+        yield {"set": changed, "by": "file"}
+        for kind, site in itertools.product(SPARES, BRANCHES):
+            step = {"fault": kind, "at": site}
+            if kind in untried and state[f"{site}.internet"] == "headquarters" and walk.can_take(step):
+                yield step
+                untried.remove(kind)
+    assert not untried

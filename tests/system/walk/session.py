@@ -1,7 +1,10 @@
-"""Starts a walk. ``make test-walk`` runs this module: it walks at random, and saves and reduces a failure."""
+"""Starts a walk. ``make test-walk`` runs this module: it lets every pair of features meet, walks at random, and
+saves and reduces a failure.
+"""
 
 import argparse
 import contextlib
+import itertools
 import json
 import resource
 import socket
@@ -13,6 +16,7 @@ from tests.bed.agents import new_bed
 from tests.support.systemd import running_systemd
 from tests.system.walk.document import document
 from tests.system.walk.machines import cable, socket_at
+from tests.system.walk.pairwise import configurations, steps_through
 from tests.system.walk.portal import Portal
 from tests.system.walk.state import (
     BACKUP,
@@ -72,9 +76,13 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--steps", type=int, default=200)
+    parser.add_argument("--pairs", choices=("yes", "no"), default="yes", help="begin with pairwise.py")
     options, lap = parser.parse_args(), []
     with new_walk() as walk:
-        for step in random_steps(options.seed, options.steps, walk):
+        steps = random_steps(options.seed, options.steps, walk)
+        if options.pairs == "yes":
+            steps = itertools.chain(steps_through(configurations(), walk), [HOME], steps)
+        for step in steps:
             lap.append(step)
             if found := walk.take(step):
                 save_failure(

@@ -1,15 +1,14 @@
-"""The fixed part of the walk: its saved failures, and configurations in which every pair of features meets."""
+"""The part of the walk that CI takes: its saved failures, and a few steps. ``make test-walk`` takes the rest."""
 
-import itertools
+import random
 from pathlib import Path
 
 import pytest
 
 from tests.support.split_marker import needs_suricata
-from tests.system.walk.pairwise import configurations
+from tests.system.walk.pairwise import configurations, steps_through
 from tests.system.walk.session import read_steps
-from tests.system.walk.state import BRANCHES
-from tests.system.walk.steps import SPARES
+from tests.system.walk.steps import draw_step
 
 
 @pytest.mark.parametrize(
@@ -21,14 +20,11 @@ def test_a_saved_failure_stays_fixed(walk, path):
 
 
 @needs_suricata
-def test_every_pair_of_features(walk):
-    untried = list(SPARES)
-    for state in configurations():
-        changed = {key: value for key, value in state.items() if value != walk.state[key]}
-        assert not walk.take({"set": changed, "by": "file"})
-        for kind, site in itertools.product(SPARES, BRANCHES):
-            step = {"fault": kind, "at": site}
-            if kind in untried and state[f"{site}.internet"] == "headquarters" and walk.can_take(step):
-                assert not walk.take(step)
-                untried.remove(kind)
-    assert not untried
+def test_a_short_walk_with_both_spares(walk):
+    *_, with_standby = configurations()
+    state = with_standby | {"b1.internet": "headquarters", "b1.backup": True}
+    for step in steps_through([state], walk):
+        assert not walk.take(step)
+    dice = random.Random(1)
+    for _ in range(3):
+        assert not walk.take(draw_step(dice, walk.state, walk.undo))
