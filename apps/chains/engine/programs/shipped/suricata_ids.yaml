@@ -47,13 +47,13 @@ parameters:
       type: boolean
       title: New drop rules stop open flows
       description: IPS only. Otherwise, a new rule that names only addresses, ports or a protocol stops only flows that start later.
-      default: false
+      default: true
     drop_severity:
       type: string
       title: Drop from severity
       description: IPS only. Alert rules in rule sets and rule files drop if they have at least this severity.
       enum: [none, high, medium, low]
-      default: none
+      default: high
     drop_rules:
       type: array
       title: Drop all rules of

@@ -122,8 +122,9 @@ def test_alert_rules_drop_by_set_file_or_severity(folder, tmp_path):
     ]
     text = f"# file: a.rules\n{''.join(rules[:2])}# file: b.rules\n{''.join(rules[2:])}"
     bed = Bed("suricata_ips", {"rule_sets": [downloaded(tmp_path, text)]}, home=str(tmp_path))
+    assert dropped(bed, *options) == ["CLASS"]
     for params, words in (
-        ({"drop_severity": "high"}, ["CLASS"]),
+        ({}, []),
         ({"drop_severity": "medium", "signature_actions": {"1": "alert"}}, ["MINOR"]),
         ({"drop_rules": ["b.*"]}, ["LOW"]),
         ({"drop_rules": ["public"]}, ["CLASS", "MINOR", "LOW"]),
