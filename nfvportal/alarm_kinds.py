@@ -22,6 +22,16 @@ ALARMS = {
         description="A device reverted a change that cut it off from the portal. "
         "Correct the change, or retry it on the device's page.",
     ),
+    "config.unsafe_value": AlarmKind(
+        "Unsafe value kept",
+        "warning",
+        0,
+        0,
+        "/config/safe-values/{values}/{object}/",
+        flaps=0,
+        description="An upgrade kept a stored value, because the safe one might cut off a network or an "
+        "administrator, or could not be saved. The alarm's page applies the safe value, or keeps the stored one.",
+    ),
     "inventory.packages_missing": AlarmKind(
         "Packages missing",
         "warning",

@@ -315,6 +315,13 @@ MANIFEST = AppManifest(
         ),
         Periodic("changes.settle", 30, "engine", "note the changes that all devices have applied"),
         Periodic(
+            "changes.check_unsafe_values",
+            60,
+            "engine",
+            "close the alarms of unsafe values that have been fixed",
+            when="nfvportal.portal.config.changes.tasks:check_unsafe_values_work",
+        ),
+        Periodic(
             "netbox.sweep",
             10,
             "control",
@@ -414,6 +421,7 @@ MANIFEST = AppManifest(
         "admin.LogEntry": "grows only with users' actions in the admin",
         "alarms.Alarm": "the task alarms.retention",
         "audit.AuditEntry": "grows only with users' actions; the database rejects deletes",
+        "config.AppliedSafeValues": "one row per entry of a manifest's safe_values",
         "config.ChangeRecord": "deleted with its change set",
         "inventory.AgentSignature": "one row per signed version of the agent",
         "inventory.DeviceMark": "deleted when the device has been computed",

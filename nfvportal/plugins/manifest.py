@@ -425,6 +425,22 @@ class Demo:
     traffic_roles: Sequence[str] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class SafeValues:
+    """Values that the stored objects of a configuration section get once, after an upgrade's migrations.
+
+    Args:
+        section: the section's name.
+        function: ``(row, stored values, History) -> SafeValue for each that the object still lacks``. It only reads.
+            Both types are in ``nfvportal.portal.config.upgrade.values``.
+        audit_action: that of an update in the audit log, which knows the changes from before the list of changes.
+    """
+
+    section: str
+    function: str
+    audit_action: str = ""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AppManifest:
     """Everything that an app adds to the portal and to agents. See ``docs/reference/app-manifest.md``."""
@@ -514,6 +530,7 @@ class AppManifest:
     host_names: str = ""
     records_hosts: str = ""
     config_groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    safe_values: Mapping[str, SafeValues] = field(default_factory=dict)
 
     @property
     def unchecked(self) -> list[str]:

@@ -69,6 +69,7 @@ class Registry:
         self.demo_seeds = self._joined(lambda app: app.demo_seeds)
         self.config_sections = self._merged("configuration section", lambda app: app.config_sections)
         self.config_exempt = self._merged("model without a section", lambda app: app.config_exempt)
+        self.safe_values = self._merged("safe values", lambda app: app.safe_values)
         self.settings = self._merged("setting", lambda app: app.settings)
         self.commands = self._merged("command", lambda app: app.commands)
         self.checks = self._joined(lambda app: app.checks)
@@ -113,6 +114,7 @@ def _validate(app: AppManifest) -> None:
         *app.actions,
         *app.jobs,
         *app.config_sections,
+        *app.safe_values,
         *app.kernel_numbers,
     ):
         if not name.startswith(f"{app.name}."):

@@ -51,6 +51,7 @@ def admin_ensure(unseen: Path) -> str | None:
 
 def migrate(progress: Progress) -> None:
     """Bring the tables up to date, and the rows that come with the product."""
+    from nfvportal.portal.config.upgrade.services import safe_values_apply
     from nfvportal.portal.runtime.servers.keys import server_register
     from nfvportal.server.migrating import migrations_apply
 
@@ -59,6 +60,8 @@ def migrate(progress: Progress) -> None:
     server_register()
     for name in registry().seeds:
         resolve_name(name)()
+    for line in safe_values_apply():
+        progress.write(line)
 
 
 def seed() -> None:

@@ -99,3 +99,12 @@ class ChangeRecord(models.Model):
 
     def __str__(self) -> str:
         return key_name(self.key)
+
+
+class AppliedSafeValues(models.Model):
+    """The name of a manifest's ``safe_values`` that the stored objects have had. A revert leaves this row."""
+
+    name = models.CharField(max_length=200, primary_key=True)
+
+    def __str__(self) -> str:
+        return self.name

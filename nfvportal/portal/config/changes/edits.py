@@ -27,7 +27,7 @@ from nfvportal.portal.config.models import ChangeRecord, ChangeSet
 from nfvportal.portal.config.outcome import ConfigError, Problem, key_name
 from nfvportal.portal.config.related import related_loaded
 from nfvportal.portal.config.saving import REJECTIONS, causes_of
-from nfvportal.portal.config.section import Data, Edit, FieldPath, Section, section_named
+from nfvportal.portal.config.section import Data, Edit, FieldPath, Section, SystemActor, section_named
 from nfvportal.portal.interfaces.contract import StateConflictError
 from nfvportal.portal.inventory.bulk import bulk_changes
 
@@ -122,7 +122,7 @@ class _Run:
         self._recorder = recorder
         self._sections = {name: section_named(name, user) for name in {edit.section for edit in edits}}
         for section in self._sections.values():
-            if not section.may_write(user):
+            if not (isinstance(user, SystemActor) or section.may_write(user)):
                 raise PermissionDenied(f"you may not change a {section.noun}")
         order = {name: at for at, name in enumerate(registry().config_sections, 1)}
         self._pending = dict(

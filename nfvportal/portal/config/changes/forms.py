@@ -31,6 +31,7 @@ class ChangeForm(PageForm):
     Attributes:
         always_previews: otherwise only a change with effects or warnings needs a confirmation.
         confirm: the label of the button that confirms.
+        alternative: the name and label of a further button of a form without fields. The view handles it.
         origin: the page to return to, if the request or the view names one.
     """
 
@@ -39,6 +40,7 @@ class ChangeForm(PageForm):
     confirm = "Confirm"
     success = "Saved."
     origin = ""
+    alternative: tuple[str, str] | None = None
 
     def edits(self) -> list[Edit]:
         """Return the edits for ``cleaned_data``. Raises ``InvalidInputError``."""

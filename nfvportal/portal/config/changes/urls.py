@@ -3,11 +3,13 @@
 from django.urls import path
 
 from nfvportal.portal.config.changes import bulk, devices, maintenance, views
+from nfvportal.portal.config.upgrade.views import safe_values
 
 urlpatterns = [
     path("config/changes/", views.changes, name="changes"),
     path("config/changes/<int:pk>/", views.change, name="change"),
     path("config/changes/<int:pk>/revert/", views.revert, name="change-revert"),
+    path("config/safe-values/<str:name>/<str:pk>/", safe_values, name="safe-values"),
     path("config/objects/", views.sections, name="sections"),
     path("config/objects/<str:section>/", views.objects, name="objects"),
     path("config/objects/<str:section>/add/", views.edit, name="object-add"),
