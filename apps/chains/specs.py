@@ -46,6 +46,7 @@ from apps.chains.formats.device_spec import (
 )
 from apps.chains.formats.path_layout import Layout, layout_of
 from apps.chains.formats.plan_json import profile_to_json
+from apps.chains.home_networks import HomeNetworks
 from apps.chains.mapping import FABRIC as FABRIC
 from apps.chains.mapping import (
     instance_name,
@@ -293,6 +294,7 @@ def server_spec(device: Device) -> dict[str, Any]:
     fabric = _fabric(rows)
     processes: dict[tuple[str, str, str], NfSpec] = {}
     rules = RuleParameters("" if takes_rule_sets(device) else device.name)
+    homes = HomeNetworks()
     for row in rows:
         name = row.name_of(device)
         for operator in row.table.operators:
@@ -300,6 +302,7 @@ def server_spec(device: Device) -> dict[str, Any]:
                 nf = _nf_spec(row, operator.nf_index, operator.route)
                 if nf.type not in MAKERS:
                     nf = replace(nf, params=rules.of(row.chain, nf.type, nf.params))
+                    nf = replace(nf, params=homes.of(row.deployment, nf.type, nf.params))
                 nf = _for_agent(nf, device)
                 key = (
                     nf.instance,

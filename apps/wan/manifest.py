@@ -149,6 +149,7 @@ MANIFEST = AppManifest(
     kernel_needs=KERNEL_NEEDS,
     port_uses="apps.wan.selectors.ownership:port_uses",
     network_prefixes="apps.wan.selectors.ownership:network_prefixes",
+    home_prefixes="apps.wan.selectors.ownership:home_prefixes",
     denied_sources="apps.wan.selectors.ownership:denied_sources",
     routed_networks="apps.wan.selectors.ownership:routed_networks",
     site_networks="apps.wan.selectors.ownership:site_networks",

@@ -531,6 +531,7 @@ class AppManifest:
     records_hosts: str = ""
     config_groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
     safe_values: Mapping[str, SafeValues] = field(default_factory=dict)
+    home_prefixes: str = ""
 
     @property
     def unchecked(self) -> list[str]:

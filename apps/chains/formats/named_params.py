@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from apps.chains.engine.nfs.firewall import RULES_MAX, Firewall
 from apps.chains.engine.nfs.settings import PROTOCOLS
+from apps.chains.engine.programs.rule_text import negated
 from nfvportal.common.checks import list_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.services import parse_services
@@ -27,7 +28,6 @@ NETWORKS_MAX, SERVICES_MAX, COMMENT_MAX = 16, 64, 200
 OTHER_NETWORKS_SID: Final = 2_000_000_055
 NO_ADDRESS: Final = "0.0.0.0/32"
 
-_NO_IPV6_ADDRESS: Final = "::/128"
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9._-]{0,63}")
 _NAMED: Final = "network:"
 _ENDS: Final = ("src", "dst")
@@ -62,10 +62,7 @@ def resolved_params(implementation: str, params: Mapping[str, Any], networks: Ne
     prefixes = _outermost([prefix for name in names for prefix in networks.get(name, ())]) or [NO_ADDRESS]
     if implementation == "url_filter":
         return plain | {"sources": prefixes}
-    # Suricata negates a list only within the IP versions that it has.
-    versions = {":" in prefix for prefix in prefixes}
-    prefixes += [nothing for nothing in (NO_ADDRESS, _NO_IPV6_ADDRESS) if (":" in nothing) not in versions]
-    others = f"![{','.join(prefixes)}] any"
+    others = f"{negated(prefixes)} any"
     rule = f'pass ip {others} -> {others} (msg:"Other networks"; sid:{OTHER_NETWORKS_SID};)'
     # The empty line ends a last rule that has a trailing backslash.
     return plain | {"rules": f"{plain['rules']}\n\n{rule}" if plain.get("rules") else rule}

@@ -8,6 +8,7 @@ from django.db.models import Q, QuerySet
 
 from apps.chains.coverage import bridging_conflict
 from apps.chains.engine.plane.compile import CLASSIFIER
+from apps.chains.home_networks import home_net_schemas
 from apps.chains.mapping import named_networks, networks_at, planned_chain
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, NfType
 from apps.chains.selectors.hidden_sources import hidden_source_warnings
@@ -45,10 +46,20 @@ def naming_networks(rows: QuerySet[Deployment] = LIVE) -> Iterator[tuple[Deploym
 
 def settings_check() -> None:
     """Report the causes that last, and clear the others."""
+    _servers_mark()
     lasting = {*_report_modes(), *_report_networks(), *_report_translations(), *_report_agents()}
     for kind, key in Alarm.objects.filter(kind__in=KINDS, lasts=True).values_list("kind", "key"):
         if (kind, key) not in lasting:
             alarm_clear(kind=kind, key=key)
+
+
+def _servers_mark() -> None:
+    """Let separate servers follow their sites' prefixes: a renumbering marks only the gateway."""
+    held = [row.device_ids for row, _, named in naming_networks() if named]
+    for slug in home_net_schemas():
+        held += LIVE.filter(plan__inputs__nfs__contains=[{"type": slug}]).values_list("device_ids", flat=True)
+    with transaction.atomic():
+        devices_mark({pk for ids in held for pk in ids.values() if pk != ids[CLASSIFIER]})
 
 
 def _report_modes() -> Iterator[tuple[str, str]]:
@@ -62,9 +73,6 @@ def _report_modes() -> Iterator[tuple[str, str]]:
 
 def _report_networks() -> Iterator[tuple[str, str]]:
     for row, matched, named in naming_networks():
-        if named:  # a renumbering marks only the gateway, not a separate server
-            with transaction.atomic():
-                devices_mark(set(row.device_ids.values()) - {row.device_ids[CLASSIFIER]})
         if missing := sorted((matched | named) - networks_at(row.plan).keys()):
             name, key = row.chain.name, key_of(row.chain)
             words = (

@@ -8,7 +8,7 @@ from django.db.models import Q, QuerySet
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import rules_of
 from apps.wan.formats.lan_spec import is_mac
-from apps.wan.models import LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
+from apps.wan.models import BgpNeighbour, LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
 from apps.wan.models.lan import LanSettings
 from nfvportal.plugins import PortUse
 from nfvportal.portal.inventory.models import Device, LinkKind
@@ -81,6 +81,21 @@ def routed_networks(gateway: Device) -> dict[str, str]:
 def network_prefixes(gateway: Device) -> dict[str, list[str]]:
     """Return name -> prefixes of a gateway's networks."""
     return {row.name: row.prefixes for row in LanNetwork.objects.filter(gateway=gateway)}
+
+
+def home_prefixes(site_id: int) -> Iterator[str]:
+    """Yield the networks, virtual subnets and learned prefixes of a site and its branches, and its remote prefixes."""
+    gateways = set(Device.objects.filter(site=site_id).values_list("pk", flat=True))
+    served = SitePair.objects.filter(gateway_b__in=gateways).values_list("gateway_a", "remote_prefixes")
+    for branch, remote_prefixes in list(served):
+        gateways.add(branch)
+        yield from remote_prefixes
+    subnets = VirtualSubnet.objects.filter(pair__gateway_a__in=gateways, origin=VirtualSubnet.USER)
+    yield from subnets.values_list("prefix", flat=True)
+    for network in LanNetwork.objects.filter(gateway__in=gateways):
+        yield from network.prefixes
+    for accepted in BgpNeighbour.objects.filter(gateway__in=gateways).values_list("accepted", flat=True):
+        yield from accepted
 
 
 def denied_sources(gateway: Device) -> Iterator[str]:

@@ -11,7 +11,7 @@ from django.db import transaction
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.desired import SPECS
-from nfvportal.portal.inventory.desired_states import device_announce
+from nfvportal.portal.inventory.desired_states import device_announce, devices_mark
 from nfvportal.portal.inventory.enrolment import MAX_INTERFACES
 from nfvportal.portal.inventory.models import Device, Interface
 from nfvportal.portal.inventory.services import entity_save
@@ -77,6 +77,7 @@ def _update(interface: Interface, reported: list[str], shared: set[str]) -> None
     elif reported == interface.reported_addresses:
         return
     Interface.objects.filter(pk=interface.pk).update(is_learned=is_learned, reported_addresses=reported)
+    devices_mark([interface.device_id])
     device_announce(interface.device_id)
 
 

@@ -62,6 +62,12 @@ def network_prefixes(device: Device) -> dict[str, list[str]]:
     return {name: each for app in apps for name, each in resolve_name(app.network_prefixes)(device).items()}
 
 
+def home_prefixes(site_id: int) -> list[str]:
+    """Return the prefixes of the hosts that a site's devices serve; at a headquarters, also those of its branches."""
+    apps = (app for app in (*registry().manifests, *registry().dormant) if app.home_prefixes)
+    return [prefix for app in apps for prefix in resolve_name(app.home_prefixes)(site_id)]
+
+
 def denied_sources(device: Device) -> list[str]:
     """Return the addresses and prefixes that a device's own firewall denies as sources."""
     apps = (app for app in (*registry().manifests, *registry().dormant) if app.denied_sources)

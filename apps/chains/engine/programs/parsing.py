@@ -107,7 +107,7 @@ def manifest_of(value: object, source: str) -> Manifest:
 
 
 def _known(names: Collection[str]) -> set[str]:
-    return {"programs_folder", RELEASES_FLOWS, *(f"params.{name}" for name in names)}
+    return {"programs_folder", "external_net", RELEASES_FLOWS, *(f"params.{name}" for name in names)}
 
 
 def _items(field: str, value: object, least: int = 0) -> list[tuple[str, Any]]:

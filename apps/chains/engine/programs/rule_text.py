@@ -1,7 +1,7 @@
 """Suricata's rule syntax, as far as it takes to filter rules and to change their actions. Suricata validates them."""
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 # Suricata reads lines in pieces of this size, and would take the rest of a longer one for another rule.
@@ -23,6 +23,8 @@ _FLOW_KEYWORDS: Final = frozenset({
 })  # fmt: skip
 # The group of the alerts that only announce a release; ``shipped/suricata_ids.yaml`` has it too.
 RELEASE_GID: Final = 2_000_000_054
+# In ``home_net``, it says that the site's global IPv6 prefixes are not all known.
+IPV6_INTERNET: Final = "2000::/3"
 _DROPPED_BIT, _RELEASE_BIT = "nfvportal.dropped", "nfvportal.release"
 _BYPASS: Final = re.compile(r"(?<=[^\\][;(])\s*bypass\s*;", re.IGNORECASE)
 _NO_ALERT: Final = re.compile(r"(?<=[^\\][;(])\s*(?:flowbits\s*:\s*)?noalert\s*;", re.IGNORECASE)
@@ -197,3 +199,20 @@ def release_rules(depth_bytes: int, *, is_inline: bool = False) -> str:
 
 def _with_option(rule: str, option: str) -> str:
     return rule.replace("(", f"({option}; ", 1)
+
+
+def external_net(home_net: Iterable[str]) -> str:
+    """Return the value of ``EXTERNAL_NET``. An address that only ``IPV6_INTERNET`` makes home is external too.
+
+    >>> external_net(["10.0.0.0/8", "2000::/3"])
+    '![10.0.0.0/8,::/128]'
+    """
+    return negated([prefix for prefix in home_net if prefix != IPV6_INTERNET])
+
+
+def negated(prefixes: Iterable[str]) -> str:
+    """Return all other addresses. Suricata negates a list only within the IP versions that it has."""
+    listed = list(prefixes)
+    versions = {":" in prefix for prefix in listed}
+    listed += [nothing for nothing in ("0.0.0.0/32", "::/128") if (":" in nothing) not in versions]
+    return f"![{','.join(listed)}]"

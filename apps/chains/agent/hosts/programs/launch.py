@@ -13,7 +13,8 @@ from apps.chains.agent.hosts.programs.installed import missing_program, programs
 from apps.chains.engine.packets.capture_file import write_pcap
 from apps.chains.engine.plane.bulk import releases_flows
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
-from apps.chains.engine.programs.templates import render_file
+from apps.chains.engine.programs.rule_text import external_net
+from apps.chains.engine.programs.templates import as_text, render_file
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.commands import SYSTEM_DIRECTORIES, at_normal_priority, find_program
 from nfvportal.datapath.linux.confinement import Confinement
@@ -127,5 +128,6 @@ def _values(params: Mapping[str, Any]) -> dict[str, Any]:
     return {
         "params": params,
         "programs_folder": str(programs_folder()),
+        "external_net": external_net(as_text(params.get("home_net")).split(",")),
         RELEASES_FLOWS: releases_flows(params),
     }

@@ -38,7 +38,9 @@ parameters:
     home_net:
       type: array
       title: Home networks
-      description: The prefixes of $HOME_NET. $EXTERNAL_NET is every other address.
+      description: >-
+        The prefixes of $HOME_NET; $EXTERNAL_NET is every other address. The site's own prefixes are added, unless you remove
+        one of the private ranges.
       items: {type: string, format: ip-network}
       minItems: 1
       maxItems: 100
@@ -179,7 +181,7 @@ files:
     vars:
       address-groups:
         HOME_NET: "[{{ params.home_net | raw }}]"
-        EXTERNAL_NET: "!$HOME_NET"
+        EXTERNAL_NET: {{ external_net }}
         AIM_SERVERS: $EXTERNAL_NET
         DC_SERVERS: $HOME_NET
         DNP3_CLIENT: $HOME_NET

@@ -33,7 +33,7 @@ def manifest(**fields: object) -> Manifest:
         ({"comand": []}, "comand.*not a known field"),
         ({"command": "program -x"}, "command.*list"),
         ({"command": ["{{ params.text }}"]}, "without a placeholder"),
-        ({"command": ["a", "{{ params.txet }}"]}, "unknown placeholder params.txet; known: params.text"),
+        ({"command": ["a", "{{ params.txet }}"]}, "unknown placeholder params.txet; known: .*params.text"),
         ({"files": {"a": "{{ 1 + 1 }}"}}, "malformed placeholder"),
         ({"files": {"../a": ""}}, "without a folder"),
         ({"files": {"a": ""}, "links": {"a": ["b"]}}, "links.a.*other than a"),
