@@ -4,10 +4,18 @@ import contextlib
 import os
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from nfvportal.datapath.linux.netlink import Netlink, iter_attributes
+from nfvportal.datapath.linux.netlink import (
+    NLM_ACK,
+    NLM_CREATE,
+    Netlink,
+    family_of,
+    iter_attributes,
+    pack_attribute,
+    pack_message,
+)
 from nfvportal.datapath.linux.sysctls import ensure_sysctl, read_sysctl
 
 # By default the kernel evicts entries early above the first number, and refuses new ones above the second.
@@ -16,6 +24,7 @@ STEP_COUNT: Final = 256
 # From linux/neighbour.h. The states are REACHABLE, STALE, DELAY and PROBE: the neighbour has responded.
 RTM_NEWNEIGH, RTM_GETNEIGH, NDA_DST, NDA_LLADDR, NDA_CACHEINFO = 28, 30, 1, 2, 3
 _RESOLVED: Final = 0x02 | 0x04 | 0x08 | 0x10
+NTF_USE: Final = 0x01
 _NEIGHBOUR: Final = struct.Struct("=B3xiHBB")
 
 
@@ -44,6 +53,18 @@ class NeighbourTables(Netlink):
                     yield Neighbour(
                         names[index], socket.inet_ntop(family, found[NDA_DST]), mac.hex(":"), age_s
                     )
+
+    def refresh(self, places: Iterable[tuple[str, str]]) -> None:
+        """Have the kernel resolve these addresses on these interfaces, as if it had a packet for each."""
+        indexes = {name: index for index, name in socket.if_nameindex()}
+        requests = []
+        for interface, address in places:
+            if interface in indexes:
+                family = family_of(address)
+                header = _NEIGHBOUR.pack(family, indexes[interface], 0, NTF_USE, 0)
+                target = pack_attribute(NDA_DST, socket.inet_pton(family, address))
+                requests.append(pack_message(RTM_NEWNEIGH, NLM_ACK | NLM_CREATE, header + target))
+        self.send(requests)
 
 
 def neighbour_macs() -> dict[tuple[str, str], str]:

@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
+from dataclasses import replace
 
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.shared.rows import batches_of
+from apps.wan.agent.zones.blocked_addresses import BlockedAddresses
 from apps.wan.agent.zones.firewall_log import FirewallLog
 from apps.wan.agent.zones.preview import ended_connections
 from apps.wan.agent.zones.rules import TABLE, Site, zone_tables
@@ -25,15 +27,19 @@ class ZonesPart(Part):
         self._table, self._guard = NftTable(TABLE), Guard(context.state_dir, "zones")
         self._texts = "", ""
         self._log: FirewallLog | None = None
+        self._blocked = BlockedAddresses()
 
     async def reconcile(self) -> None:
         """Install the rules before the networks get their addresses."""
         state = self.state
         if self._log:  # first: new rules start with empty counters
             await asyncio.to_thread(self._report, self._log)
-        if state.is_new:
+        has_moved = await asyncio.to_thread(self._blocked.follow, state.settings.lan.blocked_hosts)
+        if state.is_new or has_moved:
             site = self._site()
-            self._texts = zone_tables(site), zone_tables(site, self._guard.table)
+            live = replace(site, blocked_addresses=self._blocked.addresses)
+            # The guard's rules outlast a reboot, after which other hosts may have these addresses.
+            self._texts = zone_tables(live), zone_tables(site, self._guard.table)
         with self.protecting():
             await asyncio.to_thread(self._install)
 

@@ -63,12 +63,19 @@ _SENDER, _RECEIVER = _End("iif", "saddr", "sport"), _End("oif", "daddr", "dport"
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """What the rules depend on. ``neighbours`` are the addresses of BGP routers, ``peer`` that of the standby."""
+    """What the rules depend on.
+
+    Args:
+        neighbours: the addresses of BGP routers.
+        peer: the address of the standby.
+        blocked_addresses: interface and IP address of the hosts that are blocked by their MAC address.
+    """
 
     lan: LanSpec
     pairs: Collection[PairSpec]
     neighbours: Collection[str] = ()
     peer: str = ""
+    blocked_addresses: Collection[tuple[str, str]] = ()
 
     @property
     def inside(self) -> list[str]:
@@ -116,6 +123,7 @@ class _Table:
             "transit",
             "",
             *self._against_spoofing(),
+            *self._blocks(),
             "ct state related accept",
             "ct status expected accept" if self._lan.helpers else "",
             "ct direction reply goto reply",
@@ -132,6 +140,7 @@ class _Table:
         yield chain(
             "output",
             ZONES_OUTPUT if self._counts else GUARD_ZONES_OUTPUT,
+            'tcp flags rst ct state related accept comment "the rejection of a denied packet"',
             "meta l4proto tcp fib saddr type != local goto transit",
         )
 
@@ -190,22 +199,29 @@ class _Table:
             own = listed(each.prefixes[0] for each in self._lan.networks if each.device == device)
             yield f'iifname "{device}" ip saddr != {own} drop comment "the source is not in this network"'
 
-    def _blocks(self, client: _End) -> Iterator[str]:
-        """Only what a host sends has its MAC address."""
+    def _blocks(self) -> Iterator[str]:
+        """Only what a host sends has its MAC address. What is sent to it is recognised by its IP addresses."""
         hosts = self._lan.blocked_hosts
         if addresses := of_version(self._version, [each for each in hosts if not is_mac(each)]):
-            yield f"{self._ip} {client.address} {listed(addresses)} goto blocked"
-        if client == _SENDER and (macs := list(filter(is_mac, hosts))):
+            yield from (f"{self._ip} {end} {listed(addresses)} goto blocked" for end in ("saddr", "daddr"))
+        if macs := list(filter(is_mac, hosts)):
             for lan in (
                 "iifname @networks",
                 "iifname != @known",
                 f"iifname != @links {self._ip} saddr @inside",
             ):
                 yield f"{lan} ether saddr {listed(macs)} goto blocked"
+        # With the interface, a host that claims an address of another network cannot get that one blocked.
+        receivers = [
+            f'"{interface}" . {address}'
+            for interface, address in self._site.blocked_addresses
+            if version_of(address) == self._version
+        ]
+        if receivers:
+            yield f"oifname . {self._ip} daddr {listed(receivers)} goto blocked"
 
     def _policy(self, client: _End, server: _End) -> Iterator[str]:
         """Yield the rules for traffic through the gateway: the operator's, and then those of the presets."""
-        yield from self._blocks(client)
         for at, rule in enumerate(self._lan.rules, 1):
             if rule.destination.kind != "gateway":
                 yield from self._rule(at, rule, client, server)

@@ -62,9 +62,8 @@ class Policy:
         is_local = opened.server.interface == GATEWAY
         if is_local and self._is_needed(opened):
             return True
-        if not is_local and not {opened.client.address, opened.client.mac}.isdisjoint(
-            self._lan.blocked_hosts
-        ):
+        hosts = {opened.client.address, opened.client.mac, opened.server.address, opened.server.mac}
+        if not is_local and not hosts.isdisjoint(self._lan.blocked_hosts):
             return False
         for rule in self._lan.rules:
             if (rule.destination.kind == "gateway") == is_local and self._applies(rule, opened):

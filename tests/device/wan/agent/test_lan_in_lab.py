@@ -182,6 +182,50 @@ def test_rules_cover_proxied_connections_and_spare_the_wan_itself(bed):
     wait_until(lambda: any(row["rtt_ms"] for row in bed.samples("rtt_ms")[count + 4 :]), "probes still pass")
 
 
+@contextmanager
+def udp_flow(bed, origin, node, address):
+    """Yield both ends of a UDP flow that has passed in both directions."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    with bed.open(origin, family=family) as client, bed.open(node, family=family, address=address) as server:
+        client.connect((address, server.getsockname()[1]))
+        client.send(b"x")
+        server.connect(server.recvfrom(1)[1])
+        assert passes(server, client)
+        yield client, server
+
+
+@pytest.mark.parametrize(("mode", "blocked"), [("headquarters", [MAC]), ("local", [GUEST, GUEST6])])
+def test_a_block_ends_open_connections_in_both_directions(bed, mode, blocked):
+    bed.run("guest", f"ip link set eth0 address {MAC}")
+    bed.run("a", "ip neighbour flush dev lan1")
+    apply(bed, mode, lan=lan("trusted"), has_proxy=True)
+    bed.wait_proxy()
+    wait_until(lambda: carries(bed, "guest", "net", SERVER), "the host reaches the Internet")
+    wait_connects(bed, "host", "guest", GUEST6)
+    with ExitStack() as stack:
+        outbound = [udp_flow(bed, "guest", "net", SERVER), connection(bed, "guest", "net", SERVER)]
+        inbound = [udp_flow(bed, "host", "guest", GUEST), udp_flow(bed, "host", "guest", GUEST6)]
+        ends = [*map(stack.enter_context, outbound), *(stack.enter_context(each)[::-1] for each in inbound)]
+        apply(bed, mode, lan=lan("trusted", blocked_hosts=blocked), has_proxy=True)
+        assert not [own for own, other in ends if passes(other, own)]
+        assert not [own for own, other in ends if passes(own, other)]
+    with bed.open("guest", socket.SOCK_STREAM) as client, pytest.raises(ConnectionRefusedError):
+        client.connect((HOST, PORT))
+    assert carries(bed, "host", "net", SERVER)
+
+
+def test_the_next_holder_of_a_blocked_hosts_addresses_is_not_blocked(bed):
+    bed.run("guest", f"ip link set eth0 address {MAC}")
+    bed.run("a", "ip neighbour flush dev lan1")
+    bed.run("a", "ip ntable change name ndisc_cache dev lan1 base_reachable 500 delay_probe 500 retrans 100")
+    apply(bed, lan=lan("trusted"))
+    wait_connects(bed, "host", "guest", GUEST6)
+    apply(bed, lan=lan("trusted", blocked_hosts=[MAC]))
+    assert not connects(bed, "guest", GUEST6, PORT, "host")
+    bed.run("guest", "ip link set eth0 address 02:00:00:00:03:77")
+    wait_connects(bed, "host", "guest", GUEST6)
+
+
 def test_no_rule_cuts_a_tunnel_whose_first_tracked_packet_came_from_the_headquarters(bed):
     apply(bed, None, lan=lan())
     bed.run("a", sys.executable, "-c", REVERSE_TUNNELS)
