@@ -22,6 +22,9 @@ from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, set_interface_up, un
 T = TypeVar("T")
 # Loading modules is slow on a busy machine, and nothing waits for the result.
 TIMEOUT_S: Final = 120.0
+_SHAPERS: Final = (
+    "qdisc replace dev lo root tbf rate 1mbit burst 2k limit 2k\nqdisc replace dev lo root htb\n"
+)
 _LOOPBACK_INDEX: Final = 1
 _RETURN_ZERO: Final = ((0xB7, 0, 0, 0, 0), (0x95, 0, 0, 0, 0))
 
@@ -117,7 +120,7 @@ CAPABILITIES: Final = {
         "CONFIG_NETFILTER_EGRESS",
         _nft("netdev", "egress device lo", "fwd to lo"),
     ),
-    "htb": Capability("HTB shaping", "sch_htb", _command("tc qdisc replace dev lo root htb")),
+    "htb": Capability("HTB shaping", "sch_htb and sch_tbf", _command("tc -batch -", _SHAPERS)),
     "fq_codel": Capability("fq_codel", "sch_fq_codel", _command("tc qdisc replace dev lo root fq_codel")),
     "ifb": Capability("IFB devices", "ifb", _add_ifb),
     "tc_bpf": Capability("BPF on interfaces", "tcx, or cls_bpf and sch_ingress", _attach_bpf),

@@ -15,7 +15,7 @@ _MESSAGE, _RATE, _REST = struct.Struct("=BxxxiIII"), struct.Struct("=BBHhHI"), s
 
 
 class HtbClass(NamedTuple):
-    """``parent`` is 0 below the root. ``qdisc`` is that of a leaf, in the words of tc."""
+    """``parent`` is 0 below the root. In the words of tc, a leaf has ``qdisc``, and that has ``inner_qdisc``."""
 
     parent: int
     rate_bps: int
@@ -24,6 +24,12 @@ class HtbClass(NamedTuple):
     overhead_bytes: int = 0
     prio: int = 0
     qdisc: str = ""
+    inner_qdisc: str = ""
+
+    @property
+    def qdiscs(self) -> tuple[str, str]:
+        """What only tc can change."""
+        return self.qdisc, self.inner_qdisc
 
 
 def pack_class(interface_number: int, number: int, wanted: HtbClass) -> bytes:

@@ -463,15 +463,16 @@ class Netlink:
 
     def queues(self, oif: int) -> dict[int, QueueCounters]:
         """Return the counters of the classes of an interface's queues by their handles; empty when it has none."""
+        classes = self._dump(RTM_GETTCLASS, RTM_NEWTCLASS, _QUEUE.pack(0, oif, 0, 0, 0))
+        return {_queue_node(each).handle: counters for each in classes if (counters := _queue_counters(each))}
+
+    def qdisc_counters(self) -> dict[tuple[int, int], QueueCounters]:
+        """Return the counters of all qdiscs, by interface number and parent."""
         found = {}
-        for payload in self._dump(RTM_GETTCLASS, RTM_NEWTCLASS, _QUEUE.pack(0, oif, 0, 0, 0)):
-            handle = _QUEUE.unpack_from(payload)[2]
-            attributes = dict(iter_attributes(payload[_QUEUE.size :]))
-            counters = dict(iter_attributes(attributes.get(TCA_STATS2, b"")))
-            if TCA_STATS_BASIC in counters and TCA_STATS_QUEUE in counters:
-                (sent_bytes,) = struct.unpack_from("=Q", counters[TCA_STATS_BASIC])
-                dropped_count = struct.unpack_from("=III", counters[TCA_STATS_QUEUE])[2]
-                found[handle] = QueueCounters(sent_bytes, dropped_count, counters.get(TCA_STATS_APP, b""))
+        for payload in self._dump(RTM_GETQDISC, RTM_NEWQDISC, bytes(_QUEUE.size)):
+            if counters := _queue_counters(payload):
+                node = _queue_node(payload)
+                found[node.oif, node.parent] = counters
         return found
 
     def link(self, name: str) -> Link | None:
@@ -579,6 +580,16 @@ def _queue_node(payload: bytes) -> QueueNode:
     _, oif, handle, parent, _ = _QUEUE.unpack_from(payload)
     attributes = dict(iter_attributes(payload[_QUEUE.size :]))
     return QueueNode(oif, handle, parent, _text(attributes[TCA_KIND]), attributes.get(TCA_OPTIONS, b""))
+
+
+def _queue_counters(payload: bytes) -> QueueCounters | None:
+    attributes = dict(iter_attributes(payload[_QUEUE.size :]))
+    counters = dict(iter_attributes(attributes.get(TCA_STATS2, b"")))
+    if TCA_STATS_BASIC not in counters or TCA_STATS_QUEUE not in counters:
+        return None
+    (sent_bytes,) = struct.unpack_from("=Q", counters[TCA_STATS_BASIC])
+    dropped_count = struct.unpack_from("=III", counters[TCA_STATS_QUEUE])[2]
+    return QueueCounters(sent_bytes, dropped_count, counters.get(TCA_STATS_APP, b""))
 
 
 def _text(value: bytes) -> str:

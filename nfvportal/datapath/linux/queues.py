@@ -63,7 +63,7 @@ class HtbTrees:
         """Change only the rates of an installed tree, without starting a program; return whether that sufficed."""
         held, nodes = self._installed[name]
         changed = [number for number in tree if held.get(number) != tree[number]]
-        if held.keys() != tree.keys() or any(held[each].qdisc != tree[each].qdisc for each in changed):
+        if held.keys() != tree.keys() or any(held[each].qdiscs != tree[each].qdiscs for each in changed):
             return False
         if not changed:
             return True
@@ -85,12 +85,16 @@ class HtbTrees:
         self._kernel.send_all([pack_class(index, number, tree[number]) for number in numbers])
 
     def counters(self, interfaces: Collection[str]) -> dict[tuple[str, int], QueueCounters]:
-        """Return the counters of all classes, by interface and class number."""
+        """Return the counters of all leaves, by interface and class number.
+
+        They are those of the leaf's qdisc. HTB's own miss dropped segments, and what fq_codel drops after a wait.
+        """
+        names = {index: name for index, name in socket.if_nameindex() if name in interfaces}
+        found = self._kernel.qdisc_counters() if names else {}
         return {
-            (name, handle - MAJOR): counters
-            for index, name in socket.if_nameindex()
-            if name in interfaces
-            for handle, counters in self._kernel.queues(index).items()
+            (names[index], parent - MAJOR): counters
+            for (index, parent), counters in found.items()
+            if index in names and _major(parent) == MAJOR
         }
 
     def _qdiscs(self) -> dict[str, list[QueueNode]]:
@@ -102,11 +106,13 @@ class HtbTrees:
     def _nodes(self, name: str, qdiscs: Collection[QueueNode]) -> set[QueueNode]:
         """Return our tree on an interface, without what traffic changes: flows, and a counter in the root's options."""
         classes = self._kernel.queue_classes(socket.if_nametoindex(name))
-        return {
+        own = {
             replace(node, options=b"") if node.handle == MAJOR else node
             for node in (*qdiscs, *classes)
-            if MAJOR in (node.handle & ~0xFFFF, node.parent & ~0xFFFF)
+            if MAJOR in (_major(node.handle), _major(node.parent))
         }
+        leaves = set(_leaf_handles(qdiscs).values())
+        return own | {node for node in qdiscs if _major(node.parent) in leaves}
 
     def _is_in_debt(self, name: str, numbers: Collection[int]) -> bool:
         """Whether one of these classes is blocked for over a second. HTB keeps that debt when its rate changes."""
@@ -114,6 +120,14 @@ class HtbTrees:
             handle - MAJOR in numbers and _CEILING_TOKENS.unpack_from(each.details)[0] < -TICKS_PER_S
             for handle, each in self._kernel.queues(socket.if_nametoindex(name)).items()
         )
+
+    def _set_leaves(self, name: str, leaves: Tree) -> None:
+        replacing = f"qdisc replace dev {name} parent"
+        _run_tc([f"{replacing} {HANDLE}{number:x} {each.qdisc}" for number, each in leaves.items()])
+        if inner := {number: each.inner_qdisc for number, each in leaves.items() if each.inner_qdisc}:
+            handles = _leaf_handles(self._qdiscs().get(name, []))
+            numbers = sorted(inner.keys() & handles.keys())
+            _run_tc([f"{replacing} {handles[number] >> 16:x}:1 {inner[number]}" for number in numbers])
 
     def _install(self, name: str, tree: Tree, qdiscs: Collection[QueueNode]) -> None:
         """Give an interface its tree. An intact one is changed in place, so other classes lose no packets."""
@@ -131,13 +145,12 @@ class HtbTrees:
         _run_tc(lines)
         changed = [number for number in tree if held.get(number) != tree[number]]
         self._set_classes(name, tree, changed)
-        _run_tc(
-            [
-                f"qdisc replace dev {name} parent {HANDLE}{number:x} {each.qdisc}"
-                for number, each in tree.items()
-                if each.qdisc != (held[number].qdisc if number in held else "")
-            ]
-        )
+        leaves = {
+            number: each
+            for number, each in tree.items()
+            if each.qdisc and (number not in held or each.qdiscs != held[number].qdiscs)
+        }
+        self._set_leaves(name, leaves)
         if held and self._is_in_debt(name, changed):
             self._install(
                 name, tree, self._qdiscs().get(name, [])
@@ -174,3 +187,12 @@ def _run_tc(lines: Collection[str]) -> None:
 def _root(qdiscs: Collection[QueueNode]) -> int:
     """Return the handle of an interface's root qdisc; 0 for the kernel's default."""
     return next((qdisc.handle for qdisc in qdiscs if qdisc.parent == ALL_BITS), 0)
+
+
+def _leaf_handles(qdiscs: Collection[QueueNode]) -> dict[int, int]:
+    """Return the handles that the kernel gave to the qdiscs of our leaves, by class number."""
+    return {qdisc.parent - MAJOR: qdisc.handle for qdisc in qdiscs if _major(qdisc.parent) == MAJOR}
+
+
+def _major(handle: int) -> int:
+    return handle & ~0xFFFF

@@ -81,7 +81,7 @@ def test_qos_queues_are_fq_codel(branch: Branch):
     def busy_leaves() -> set[str]:
         moving.read()
         queues = json.loads(branch.gateway.run("tc -json -statistics qdisc show"))
-        shapers = {(queue["dev"], queue["handle"]) for queue in queues if queue["kind"] == "htb"}
+        shapers = {(queue["dev"], queue["handle"]) for queue in queues if queue["kind"] == "tbf"}
         return {
             queue["kind"]
             for queue in queues

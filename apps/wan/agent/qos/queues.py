@@ -3,6 +3,9 @@
 Each link has an HTB class with a little less than its rate, and below it one for each traffic class and reservation.
 The traffic classes share what the reservations are not granted. Retransmissions after a failover have a deep queue,
 next in line to the most urgent class: they must not be lost twice.
+
+HTB adds a tunnel's overhead once per buffer, but with GRO or TSO a buffer holds dozens of packets. So each leaf is a
+tbf that only splits such buffers, above the actual queue.
 """
 
 import math
@@ -23,7 +26,7 @@ from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.probe_codec import HEADER_BYTES, PROBE_BYTES
 from nfvportal.datapath.linux.htb import HtbClass
-from nfvportal.datapath.linux.netlink import ETHERNET_BYTES, QueueCounters
+from nfvportal.datapath.linux.netlink import ETHERNET_BYTES, Netlink, QueueCounters
 from nfvportal.datapath.linux.nftables import NftTable
 from nfvportal.datapath.linux.queues import HtbTrees, Tree, add_ifbs, prune_ifbs
 
@@ -36,6 +39,9 @@ TUNNEL_BYTES: Final = 94
 # The shaper's timer may be this late without costing rate.
 BURST_S: Final = 0.002
 FRAME_BYTES: Final = 1514
+VLAN_TAG_BYTES: Final = 4
+# At this rate a frame costs less than the kernel's unit of a nanosecond, so tbf never holds one back.
+UNLIMITED_RATE: Final = "100tbit"
 # Without fq_codel, a queue holds what its link carries in a round trip, as TCP needs it.
 QUEUE_MS, LEAST_QUEUE_MS, LEAST_FRAMES = 30.0, 10.0, 10
 # On a shared uplink every host waits behind every transfer, so it holds less.
@@ -69,8 +75,8 @@ class ClassQueues:
         self._lock = threading.Lock()
         self._trees, self._table = HtbTrees(), NftTable(TABLE)
         self._lanes: list[Lane] = []
-        # The kinds of leaf that this kernel may have, the best one first.
-        self._leaves = ["fq_codel", "tbf", "bfifo"]
+        self._has_fq_codel = True  # until the kernel rejects it
+        self._mtus_bytes: dict[str, int] = {}
         # By the name of the link.
         self._queue_ms: dict[str, float] = {}
         self._problems: dict[str, str] = {}
@@ -132,6 +138,9 @@ class ClassQueues:
             # A new limit empties the queue, so small changes are ignored.
             if not 0.5 <= measured_ms / self._queue_ms.get(name, math.inf) <= 2:
                 self._queue_ms[name] = measured_ms
+        with Netlink() as kernel:
+            links = kernel.links() if self._lanes else {}
+        self._mtus_bytes = {name: each.mtu_bytes for name, each in links.items()}
         for name in self._install_trees():
             problem = f"needs {name} without a custom qdisc; run: tc qdisc delete dev {name} root"
             self._fail((lane for lane in self._lanes if lane.device == name), problem)
@@ -139,13 +148,13 @@ class ClassQueues:
         prune_ifbs({lane.device for lane in self._lanes})  # last: a redirection to a missing device drops
 
     def _install_trees(self) -> list[str]:
-        while True:
-            try:
-                return self._trees.ensure(self._trees_of(self._lanes))
-            except OSError as error:
-                if len(self._leaves) == 1 or "unknown" not in str(error):
-                    raise
-                del self._leaves[0]
+        try:
+            return self._trees.ensure(self._trees_of(self._lanes))
+        except OSError as error:
+            if not self._has_fq_codel or "unknown" not in str(error):
+                raise
+        self._has_fq_codel = False
+        return self._install_trees()
 
     def reserved_traffic(self) -> dict[int, Counter[str]]:
         """Return ``sent_bytes``, ``rate_bps`` and ``dropped_count`` since the last call, by reservation."""
@@ -195,9 +204,13 @@ class ClassQueues:
         sized_bps = _shaped_bps(lane, ceiling_bps >> halvings)
         burst = max(FRAME_BYTES, int(rate_bps / 8 * BURST_S))
         root = HtbClass(0, rate_bps, rate_bps, burst, TUNNEL_BYTES if link.tunnel else 0)
-        deep = f"bfifo limit {_limit_bytes(sized_bps, max(DEEP_QUEUE_MS, self._queue_ms[link.name]), LEAST_FRAMES)}"
+        deep_bytes = _limit_bytes(sized_bps, max(DEEP_QUEUE_MS, self._queue_ms[link.name]), LEAST_FRAMES)
+        # tbf splits a buffer that is longer than its burst, and drops a frame that is.
+        mtu_bytes = max(self._mtus_bytes.get(name, 0) for name in (link.interface, lane.uplink))
+        longest_bytes = max(FRAME_BYTES, mtu_bytes + ETHERNET_BYTES) + VLAN_TAG_BYTES
 
-        def leaf(least_bps: int, prio: int, qdisc: str) -> HtbClass:
+        def leaf(least_bps: int, prio: int, limit_bytes: int) -> HtbClass:
+            qdisc = f"tbf rate {UNLIMITED_RATE} burst {longest_bytes} limit {max(limit_bytes, longest_bytes)}"
             return root._replace(parent=lane.base, rate_bps=max(8, least_bps), prio=prio, qdisc=qdisc)
 
         yield lane.base, root
@@ -205,9 +218,9 @@ class ClassQueues:
         for own in reserved_classes(lane, rate_bps, self._grants()):
             rest_bps -= own.rate_bps * own.is_in_use
             if lane.is_download:  # the headquarters has already applied the reservation's limits
-                yield lane.reserved(own.slot), leaf(own.rate_bps, 0, deep)
+                yield lane.reserved(own.slot), leaf(own.rate_bps, 0, deep_bytes)
             else:
-                limited = leaf(own.rate_bps, 0, f"bfifo limit {own.limit_bytes}")
+                limited = leaf(own.rate_bps, 0, own.limit_bytes)
                 burst_bytes = min(burst, max(own.limit_bytes, own.rate_bps // 80))
                 yield (
                     lane.reserved(own.slot),
@@ -217,23 +230,19 @@ class ClassQueues:
         shares = sum(each.share for each in lane.classes) if lane.pair.reservations else 1
         for at, each in enumerate(lane.classes):
             least_bps = max(int(rest_bps * each.share / shares), min(rate_bps // 100, LEAST_CLASS_BPS))
-            yield lane.class_number(at), leaf(least_bps, at, self._class_qdisc(lane, sized_bps))
-        yield lane.base + REPLAY_CLASS, leaf(rate_bps // 100, 1, deep)
+            if self._has_fq_codel:  # it takes the place of tbf's FIFO, and has its own limit
+                queue = leaf(least_bps, at, 0)._replace(inner_qdisc="fq_codel")
+            else:
+                queue = leaf(least_bps, at, self._fifo_bytes(lane, sized_bps))
+            yield lane.class_number(at), queue
+        yield lane.base + REPLAY_CLASS, leaf(rate_bps // 100, 1, deep_bytes)
 
-    def _class_qdisc(self, lane: Lane, rate_bps: int) -> str:
-        if self._leaves[0] == "fq_codel":
-            return "fq_codel"
+    def _fifo_bytes(self, lane: Lane, rate_bps: int) -> int:
         if not lane.uplink:
-            return f"bfifo limit {_limit_bytes(rate_bps, self._queue_ms[lane.link.name], LEAST_FRAMES)}"
+            return _limit_bytes(rate_bps, self._queue_ms[lane.link.name], LEAST_FRAMES)
         # A queue that is full of a transfer's frames still has room for other hosts' small packets.
         frames = _limit_bytes(rate_bps, SHARED_QUEUE_MS, SHARED_LEAST_FRAMES) // FRAME_BYTES
-        limit = f"limit {frames * FRAME_BYTES + FRAME_BYTES // 2}"
-        # At this rate tbf is a FIFO that splits offloaded frames, which are longer than the whole queue.
-        return (
-            f"tbf rate 100gbit burst 16k mtu 2k peakrate 200gbit {limit}"
-            if self._leaves[0] == "tbf"
-            else f"bfifo {limit}"
-        )
+        return frames * FRAME_BYTES + FRAME_BYTES // 2
 
 
 def _limit_bytes(rate_bps: int, queue_ms: float, least_frames: int) -> int:

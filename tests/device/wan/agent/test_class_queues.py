@@ -10,19 +10,23 @@ import pytest
 from apps.wan.agent.links.replay_ring import ReplayRing
 from apps.wan.agent.qos.queues import TABLE, ClassQueues
 from apps.wan.agent.shared.learned_names import LearnedNames
-from apps.wan.agent.shared.queue_layout import replay_queues
+from apps.wan.agent.shared.queue_layout import lanes_of, replay_queues
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.htb import HtbClass
 from nfvportal.datapath.linux.netlink import Netlink
+from nfvportal.datapath.linux.queues import MAJOR, HtbTrees
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.host_firewall import run
+from tests.device.wan.agent.reserved_load import reservation
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_wan_wires, changed
 from tests.unit.wan.engine.dns_responses import answer
 from tests.unit.wan.engine.segments import segment
 
 PROBE_PORT = GATEWAY["probe"]["port"]
+UDP_SEGMENT = 103
 
 
 def sorted_pair(**more: Any) -> PairSpec:
@@ -35,6 +39,10 @@ def send(count: int, address: str, port: int, tos: int = 0) -> None:
         link.setsockopt(socket.IPPROTO_IP, socket.IP_TOS, tos)
         for _ in range(count):
             link.sendto(b"?" * 100, (address, port))
+
+
+def htb_classes(kernel: Netlink, number: int) -> list[int]:
+    return [each.handle for each in kernel.queue_classes(number) if each.kind == "htb"]
 
 
 def carried(queues: ClassQueues) -> dict[tuple[str, str], int]:
@@ -96,13 +104,13 @@ def test_queues_stay_while_nothing_changes_and_go_without_a_trace() -> None:
 
     queues.reconcile([sorted_pair()], {})
     first = made()
-    assert len(kernel.queues(number)) == 2 + len(CLASSES)
+    assert len(htb_classes(kernel, number)) == 2 + len(CLASSES)
     queues.reconcile([sorted_pair()], {"fiber": 29.0})
     assert made() == first, "a little more delay is no reason to lose what waits"
     run("tc", "qdisc", "delete", "dev", "wan1", "root")
     run("nft", "flush", "ruleset")
     queues.reconcile([sorted_pair()], {})
-    assert len(kernel.queues(number)) == 2 + len(CLASSES)
+    assert len(htb_classes(kernel, number)) == 2 + len(CLASSES)
     assert TABLE in run("nft", "list", "tables")
     ClassQueues().reconcile([], {})  # of an agent that was killed
     assert run("tc", "qdisc", "show") == before
@@ -212,3 +220,59 @@ def test_classes_use_fq_codel_where_the_kernel_has_it_and_busy_queues_are_left_a
     assert {(each.handle, each.kind) for each in Netlink().qdiscs() if each.oif == number} == leaves
     queues.reconcile([sorted_pair()], {"fiber": 200.0})
     assert run("tc", "qdisc", "show", "dev", "wan1").count("fq_codel") == expected_count
+
+
+@in_namespace
+def test_every_leaf_counts_an_offloaded_buffer_as_its_packets():
+    """At this rate, only a burst leaves. HTB would let a whole buffer pass as one packet, with one overhead."""
+    add_wan_wires()
+    ip("neighbour replace 192.0.2.2 lladdr 02:00:00:00:00:01 dev wan1")
+    slow = changed(GATEWAY, ("links", 0, "upload_bps"), 100)["links"]
+    pair = sorted_pair(links=slow, reservations=[reservation(1, 2, ["fiber"])])
+    lane = lanes_of([pair])[0]
+    leaves = [
+        *(MAJOR + lane.class_number(at) for at in range(len(CLASSES))),
+        MAJOR + lane.reserved(pair.reservations[0].slot),
+        replay_queues([pair])["wan1", "192.0.2.2"],
+    ]
+    for leaf in leaves:
+        ClassQueues().reconcile([pair], {})
+        run("nft", "flush", "ruleset")  # the socket selects the leaf
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+            sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, leaf)
+            sender.setsockopt(socket.IPPROTO_UDP, UDP_SEGMENT, 1300)
+            sender.sendto(bytes(4 * 1300), ("192.0.2.2", 9))
+        sent_bytes = Netlink().queues(socket.if_nametoindex("wan1"))[leaf].sent_bytes
+        assert sent_bytes in (1342, 2 * 1342), f"class {leaf:x}"
+
+
+@in_namespace
+def test_segments_that_do_not_fit_are_reported_as_dropped():
+    add_wan_wires()
+    ip("neighbour replace 192.0.2.2 lladdr 02:00:00:00:00:01 dev wan1")
+    trees = HtbTrees()
+    splitting = HtbClass(0, 8, 8, 1, qdisc="tbf rate 100tbit burst 1518 limit 1518")
+    tree = {1: splitting._replace(inner_qdisc="pfifo limit 5")}
+    trees.ensure({"wan1": tree})
+    inner = re.search(r"qdisc pfifo \S+ parent (\S+)", run("tc", "qdisc", "show", "dev", "wan1"))[1]
+    run("tc", "qdisc", "replace", "dev", "wan1", "parent", inner, "pfifo", "limit", "99")
+    trees.ensure({"wan1": tree})  # repairs that
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, MAJOR + 1)
+        sender.setsockopt(socket.IPPROTO_UDP, UDP_SEGMENT, 1300)
+        sender.sendto(bytes(40 * 1300), ("192.0.2.2", 9))
+    assert trees.counters(["wan1"])["wan1", 1].dropped_count == 35
+
+
+@in_namespace
+def test_jumbo_frames_pass_the_queues():
+    add_wan_wires()
+    ip("neighbour replace 192.0.2.2 lladdr 02:00:00:00:00:01 dev wan1")
+    queues = ClassQueues()
+    queues.reconcile([sorted_pair()], {})
+    ip("link set wan1 mtu 9000")
+    queues.reconcile([sorted_pair()], {})
+    queues.rates()
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        sender.sendto(bytes(9000 - 28), ("192.0.2.2", 9))
+    assert sum(each.sent_bytes for each in queues.rates()) == 9014
