@@ -3,7 +3,7 @@
 import json
 import re
 from base64 import b64decode, b64encode
-from contextlib import closing
+from contextlib import closing, contextmanager
 from http.client import HTTPException, HTTPSConnection
 
 from apps.cluster.agent.drivers.connection import tls_context
@@ -16,9 +16,13 @@ from tests.support.waiting import wait_until
 NO_CONNECTION = {"message": "no connection"}
 
 
-def request(file, address, path, body=None, token="", port=2379):
+def _connection(file, address, port):
     tls = tls_context(Access(file["ca_certificate"], file["client_certificate"], file["client_key"]))
-    with closing(HTTPSConnection(address, port, context=tls, timeout=10)) as connection:
+    return HTTPSConnection(address, port, context=tls, timeout=10)
+
+
+def request(file, address, path, body=None, token="", port=2379):
+    with closing(_connection(file, address, port)) as connection:
         try:
             headers = {"Authorization": token} if token else {}
             connection.request("POST" if body else "GET", path, body and json.dumps(body), headers)
@@ -41,6 +45,19 @@ def kv(file, address, verb, **fields):
         if "kvs" in response
         else response.get("message", "ok")
     )
+
+
+@contextmanager
+def watching(file, address, key):
+    """Yield the stream of an open watch. Each line is a response."""
+    login = {"name": file["user"], "password": file["password"]}
+    headers = {"Authorization": request(file, address, "/v3/auth/authenticate", login)["token"]}
+    body = json.dumps({"create_request": {"key": b64encode(key.encode()).decode()}})
+    with closing(_connection(file, address, 2379)) as connection:
+        connection.request("POST", "/v3/watch", body, headers)
+        stream = connection.getresponse()
+        assert json.loads(stream.readline())["result"]["created"]
+        yield stream
 
 
 def expect(pattern, *arguments, **fields):

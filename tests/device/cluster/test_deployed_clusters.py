@@ -3,7 +3,10 @@
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
+from contextlib import suppress
+from http.client import HTTPException
 
 import pytest
 
@@ -14,7 +17,7 @@ from apps.cluster.agent.server.spec import parse_server_spec
 from apps.cluster.models import DeploymentClient
 from nfvportal.datapath.linux.commands import find_program
 from nfvportal.portal.fleet.agent_archive import agent_archive
-from tests.device.cluster.etcd_requests import NO_CONNECTION, expect, request, wait_monitored
+from tests.device.cluster.etcd_requests import NO_CONNECTION, expect, request, wait_monitored, watching
 from tests.support.consensus import API, NAMES, deployed, map_call
 from tests.support.devices import desired_spec
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -34,8 +37,12 @@ def check_credentials(service, writer):
     assert request(reader, address, "/version", port=2380) == NO_CONNECTION
 
     (outdated,) = parse_server_spec(desired_spec("m1", "cluster.server"))
-    service.change("delete", f"{API}clients/{DeploymentClient.objects.get(name='reader').pk}/")
-    service.wait_ready()
+    with watching(reader, address, "app/watched") as watch:
+        service.change("delete", f"{API}clients/{DeploymentClient.objects.get(name='reader').pk}/")
+        service.wait_ready()
+        expect("^ok$", writer, address, "put", key="app/watched", value="hidden")
+        with suppress(ConnectionError, HTTPException, ssl.SSLError):
+            assert b"events" not in watch.readline()
     assert request(reader, address, "/version") == NO_CONNECTION
     login = {name: reader[name] for name in ("user", "password")}
     expect("authentication failed", writer | login, address, "range", key="app/a")

@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from apps.cluster.agent.drivers.values import RefusedError
+from apps.cluster.agent.probes.tcp_sockets import ESTABLISHED, connections_reset, tcp_sockets
 from apps.cluster.agent.server.etcd_admin import WRONG_PASSWORD, EtcdAdmin
 from apps.cluster.agent.server.fencing import FENCED, is_fenced
 from apps.cluster.agent.server.process import RestartNeededError
@@ -43,6 +44,8 @@ class EtcdBackend:
         self._folder, self._tls, self._snapshots = folder, tls, snapshots
         # etcd reads its CAs only when it starts.
         self._trusted = folder / "ca.crt.in-use"
+        # The revocation list that all open client connections have passed.
+        self._enforced = folder / "revoked.crl.in-use"
         self._fence_at_s, self._restore_at_s, self._restore_error = 0.0, 0.0, OSError()
         self._status, self._has_restarted = Status("joining"), False
         self._reconcile_at_s, self._take_over_at_s = 0.0, math.inf
@@ -73,6 +76,7 @@ class EtcdBackend:
         if spec.restore_from and not self.log_path.exists():
             self._restore(spec)
         self._trusted.write_text(spec.access.ca_certificate)
+        self._enforced.write_text(spec.revocations)
         if is_founder:
             peers = {name: spec.peer_url(address) for name, address in spec.founders.items()}
         else:
@@ -120,6 +124,7 @@ class EtcdBackend:
     def check(self, spec: ServerSpec) -> Status:
         """Return the member's status, after reconciling the cluster if that is due."""
         self._check_restart(spec)
+        self._enforce_revocations(spec)
         if spec.restore_from and (password := self._snapshots.password_of(spec.restore_from)):
             spec = replace(spec, former_secrets=[*spec.former_secrets, password])
         own_id, leader_id = EtcdAdmin(spec, spec.address, self._tls).identity()
@@ -150,6 +155,17 @@ class EtcdBackend:
             if is_fenced(spec, self._folder, self._tls):
                 raise RestartNeededError(FENCED)
             self._fence_at_s = time.monotonic() + FENCE_EVERY_S
+
+    def _enforce_revocations(self, spec: ServerSpec) -> None:
+        """Make all clients connect again after a revocation: etcd never checks an open watch again."""
+        if self._enforced.exists() and self._enforced.read_text() == spec.revocations:
+            return
+        try:
+            clients = [each for each in tcp_sockets(ESTABLISHED) if each.local == (spec.address, spec.port)]
+            connections_reset(clients)
+        except OSError as error:
+            raise RestartNeededError(f"a revoked client's connections cannot be reset: {error}") from error
+        self._enforced.write_text(spec.revocations)
 
     def _restore(self, spec: ServerSpec) -> None:
         if time.monotonic() < self._restore_at_s:
