@@ -4,6 +4,6 @@ import sys
 
 from nfvportal.aliases import AliasImporter
 
-__version__ = "0.12.0"
+__version__ = "0.13.0"
 
 sys.meta_path.insert(0, AliasImporter())

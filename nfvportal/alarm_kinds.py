@@ -42,6 +42,17 @@ ALARMS = {
         description="A role fails for lack of a package, and the agent may not or could not install it, "
         "for example after an upgrade of the operating system. The message gives the command to run.",
     ),
+    "inventory.agent_held": AlarmKind(
+        "Agent too old",
+        "warning",
+        0,
+        0,
+        "/devices/{device}/",
+        flaps=0,
+        description="The device keeps forwarding with its last configuration, but receives no changes: no new "
+        "blocks, peers or chains. Update the agent.",
+        asks_for_update=True,
+    ),
     # While both machines run, both reconnect within a minute.
     "inventory.device_twice": AlarmKind(
         "Duplicate device identity",

@@ -5,10 +5,9 @@ from django.shortcuts import redirect, render
 from django.views.decorators.http import require_safe
 
 from apps.chains.models import Chain, RuleSetVersion, SignatureOverride
-from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.rule_sets import chains_using, rule_set_list, running_jobs
 from apps.chains.services import rule_sets
-from apps.chains.specs import SERVER_ROLE, takes_rule_sets
+from apps.chains.specs import SERVER_ROLE
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.config.changes.pages import object_page
 from nfvportal.portal.inventory.services import device_authenticate
@@ -27,9 +26,7 @@ def index(request: HttpRequest) -> HttpResponse:
         }
         for row in rule_set_list()
     ]
-    servers = devices_with_role(SERVER_ROLE).only("name", "agent_version")
-    outdated = [server.name for server in servers if not takes_rule_sets(server)]
-    shown = {"rule_sets": sets, "overrides": SignatureOverride.objects.all(), "outdated": outdated}
+    shown = {"rule_sets": sets, "overrides": SignatureOverride.objects.all()}
     return render(request, "chains/rule_sets.html", shown)
 
 

@@ -2,18 +2,10 @@
 
 from collections.abc import Mapping
 from functools import cached_property
-from typing import Any, Final
+from typing import Any
 
 from apps.chains.models import Chain, NfType, RuleSet, SignatureOverride
 from nfvportal.common.errors import InvalidInputError
-
-_NEW_PARAMETERS: Final = (
-    "rule_sets",
-    "applies_to_open_flows",
-    "signature_actions",
-    "releases_flows",
-    "stream_depth_kb",
-)
 
 
 def has_rule_parameters(nf_type: NfType) -> bool:
@@ -22,27 +14,16 @@ def has_rule_parameters(nf_type: NfType) -> bool:
 
 
 class RuleParameters:
-    """Reads each table at most once.
-
-    Args:
-        outdated_agent: the server's name if its agent knows none of these parameters, else empty.
-    """
-
-    def __init__(self, outdated_agent: str) -> None:
-        self._outdated_agent = outdated_agent
+    """Reads each table at most once."""
 
     def of(self, chain: Chain, implementation: str, params: Mapping[str, Any]) -> dict[str, Any]:
         """Return an NF's parameters as its server gets them.
 
         Raises:
-            InvalidInputError: the agent is too old for one of them, or a rule set has no rules.
+            InvalidInputError: a rule set has no rules.
         """
         if implementation not in self._implementations:
             return dict(params)
-        if self._outdated_agent:
-            if used := [name for name in _NEW_PARAMETERS if params.get(name)]:
-                raise InvalidInputError("", f"update the agent of {self._outdated_agent} to use {used[0]}")
-            return {name: value for name, value in params.items() if name not in _NEW_PARAMETERS}
         actions = dict(params.get("signature_actions", {}))
         for scope in ("*", chain.definition.get("copy_of"), chain.name):
             actions |= {str(one.sid): one.action for one in self._overrides if one.chain == scope}

@@ -10,12 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from django.db.models import Q
-
 from apps.chains.coverage import coverage_of, mode_of
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.analysis.pairs import decrements_ttl
-from apps.chains.engine.appliances import SPREADS
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
@@ -60,7 +57,6 @@ from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deploymen
 from apps.chains.rule_specs import RuleParameters
 from apps.chains.split_specs import pool_params, split_spec
 from apps.chains.store_specs import store_views
-from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import read_record, write_record
 from nfvportal.portal.demo.demo import is_demo, is_traffic_heavy
 from nfvportal.portal.inventory.models import Device, Interface
@@ -71,18 +67,6 @@ CLASSIFIER_ROLE: Final = "chains.classifier"
 SERVER_ROLE: Final = "chains.server"
 SWITCH_ROLE: Final = "chains.switch"
 SURICATA_ROLE: Final = "chains.suricata"
-# The first agent with routed mode, fail-open and link-state propagation.
-ATTACHMENTS_SINCE: Final = (0, 5)
-REASSEMBLY_SINCE: Final = (0, 7)
-STACKING_SINCE: Final = (0, 9)
-REPLIES_SINCE: Final = (0, 10)
-RULE_SETS_SINCE: Final = (0, 10)
-STANDBY_SINCE = OTHER_INTERFACES_SINCE = SEGMENTS_SINCE = (0, 11)
-TRACKING_SINCE = STEERING_SINCE = (0, 12)
-_PARAMETERS_SINCE: Final = {
-    **dict.fromkeys(("blocks_quic", "checks_backends", "collector", "drop_rules", "drop_severity"), (0, 11)),
-    **dict.fromkeys(("bypass", "sources", SPREADS), (0, 12)),
-}
 # Far above what a busy server needs: it only ends the wait for what was lost.
 TIMEOUT_US: Final = 1_000_000
 
@@ -138,7 +122,6 @@ class Installed:
     split: SplitSpec | None
     matches: Sequence[tuple[Rule, Mapping[str, Any]]] = ()
     is_return: bool = False
-    is_current: bool = True  # no agent of it is older than ``SEGMENTS_SINCE``
 
     @property
     def table(self) -> OperatorTable:
@@ -166,7 +149,7 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     """Return the spec of ``chains.classifier``; packets of no chain pass it as they are.
 
     Of rules that match the same packet the first one decides, also for replies: ``engine/analysis/overlap.py``.
-    Stacked rules are a layer of their own, except on older agents, which ignore ``is_stacked``.
+    Stacked rules are a layer of their own.
     """
     principal = device.principal(CLASSIFIER_ROLE)
     rows = _installed(
@@ -179,21 +162,17 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     )
     point = attachment_of(principal)
     addresses = tuple(one for row in active for one in addresses_of(row.path, row.nfs))
-    if addresses and device != principal and not can_stand_by(device):  # both would answer ARP requests
-        raise InvalidInputError("", f"update the agent of {device.name} to use a NAT or load balancer there")
     traced = next((row.chain for row in active if row.chain.trace_nonce), None)
     spec = ClassifierSpec(
         **_fabric_spec(device, CLASSIFIER_ROLE),
-        **_attachment_spec(point, device),
+        **_attachment_spec(point),
         rules=_rule_specs(row for row in active if not row.is_return),
         return_rules=_rule_specs(row for row in active if row.is_return),
         paths=tuple(
             replace(
                 _path_spec(row, fabric, device),
-                obstacle=_obstacle(row, point, device),
-                **bulk_to_json(
-                    row.table, row.nfs, offloads_flows=point.offloads_flows, is_current=row.is_current
-                ),
+                obstacle=_obstacle(row, point),
+                **bulk_to_json(row.table, row.nfs, offloads_flows=point.offloads_flows),
             )
             for row in rows
         ),
@@ -206,9 +185,9 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     return write_record(spec)
 
 
-def _obstacle(row: Installed, point: AttachmentPoint, device: Device) -> str:
-    """Return why a chain's packets must pass user space, for an agent that reports it."""
-    if row.is_return or device.is_agent_older(STEERING_SINCE):
+def _obstacle(row: Installed, point: AttachmentPoint) -> str:
+    """Return why a chain's packets must pass user space."""
+    if row.is_return:
         return ""
     if not point.offloads_flows:
         return "flow offload is off at the attachment point"
@@ -233,36 +212,12 @@ def matches_of(
     return [(part, part.match) for part in rule.parts]
 
 
-def can_stack(classifier: Device) -> bool:
-    """Whether a classifier's agent can pass a packet through both the site's chain and a managed chain."""
-    return not classifier.is_agent_older(STACKING_SINCE)
-
-
-def can_stand_by(classifier: Device) -> bool:
-    """Whether a classifier's agent follows ``has_standby``: it blocks traffic until its chains run."""
-    return not classifier.is_agent_older(STANDBY_SINCE)
-
-
-def takes_rule_sets(server: Device) -> bool:
-    """Whether a server's agent downloads rule sets, and applies overrides of signatures."""
-    return not server.is_agent_older(RULE_SETS_SINCE)
-
-
-def _attachment_spec(point: AttachmentPoint, device: Device) -> dict[str, Any]:
-    """Return the fields of an attachment point.
-
-    Raises:
-        InvalidInputError: the agent is too old for them; it would ignore them and seem to work.
-    """
+def _attachment_spec(point: AttachmentPoint) -> dict[str, Any]:
+    """Return the fields of an attachment point."""
     spec: dict[str, Any] = {"ingress": point.lan_interface, "egress": point.wan_interface}
     options = {name: getattr(point, name) for name in ("mode", "on_failure", "propagates_link_state")}
     options["mode"] = mode_of(point)
-    is_plain = all(value == getattr(AttachmentPoint(), name) for name, value in options.items())
-    if not is_plain and device.is_agent_older(ATTACHMENTS_SINCE):
-        raise InvalidInputError("", f"update the agent of {device.name} to use these attachment options")
     if others := coverage_of(point).interfaces[1:]:
-        if device.is_agent_older(OTHER_INTERFACES_SINCE):
-            raise InvalidInputError("", f"update the agent of {device.name} to inspect several networks")
         options["other_ingress"] = tuple(others)
     if point.covers_all_networks and options["mode"] == AttachmentMode.ROUTED:
         options["skipped_networks"] = tuple(point.skipped_networks)
@@ -293,7 +248,7 @@ def server_spec(device: Device) -> dict[str, Any]:
     rows = _installed_on_server(device)
     fabric = _fabric(rows)
     processes: dict[tuple[str, str, str], NfSpec] = {}
-    rules = RuleParameters("" if takes_rule_sets(device) else device.name)
+    rules = RuleParameters()
     homes = HomeNetworks()
     for row in rows:
         name = row.name_of(device)
@@ -303,7 +258,6 @@ def server_spec(device: Device) -> dict[str, Any]:
                 if nf.type not in MAKERS:
                     nf = replace(nf, params=rules.of(row.chain, nf.type, nf.params))
                     nf = replace(nf, params=homes.of(row.deployment, nf.type, nf.params))
-                nf = _for_agent(nf, device)
                 key = (
                     nf.instance,
                     nf.type,
@@ -324,20 +278,6 @@ def server_spec(device: Device) -> dict[str, Any]:
         or device.name == DEMO_TRIAL_SERVER,
     )
     return write_record(spec)
-
-
-def _for_agent(nf: NfSpec, device: Device) -> NfSpec:
-    """Leave out the parameters that an older agent would reject. Raises ``InvalidInputError`` if one is in use."""
-    unknown = [
-        name
-        for name, since in _PARAMETERS_SINCE.items()
-        if name in nf.params and device.is_agent_older(since)
-    ]
-    if nf.is_plugin or not unknown:
-        return nf
-    if used := [name for name in unknown if nf.params[name] not in (None, False, [], "", "none")]:
-        raise InvalidInputError("", f"update the agent of {device.name} to use {used[0]}")
-    return replace(nf, params={name: one for name, one in nf.params.items() if name not in unknown})
 
 
 def _views(device: Device, nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
@@ -400,23 +340,13 @@ def _installed(rows: Any, device: Device) -> list[Installed]:
     machines[device.principal(CLASSIFIER_ROLE).pk] = device.pk
     for row in ordered:
         row.device_ids = {name: machines[pk] for name, pk in row.device_ids.items()}
-    devices = Device.objects.filter(Q(pk__in=machines) | Q(standby_for__in=machines)) if ordered else ()
-    older = {each.standby_for_id or each.pk for each in devices if each.is_agent_older(SEGMENTS_SINCE)}
-    older |= {machines[pk] for pk in older}
     steers = bool(ordered) and steers_in_kernel(device)
-    return [
-        one
-        for row in ordered
-        for one in _directions(
-            row, types, older.isdisjoint(row.device_ids.values()), local_server(row) if steers else ""
-        )
-    ]
+    return [one for row in ordered for one in _directions(row, types, local_server(row) if steers else "")]
 
 
 def steers_in_kernel(device: Device) -> bool:
     """Whether a machine's kernel steers packets through the NFs on it; see ``plane/stages``."""
-    is_able = is_combined(device) and not device.is_agent_older(STEERING_SINCE)
-    return is_able and attachment_of(device.principal(CLASSIFIER_ROLE)).offloads_flows
+    return is_combined(device) and attachment_of(device.principal(CLASSIFIER_ROLE)).offloads_flows
 
 
 def local_server(row: Deployment) -> str:
@@ -438,25 +368,14 @@ def nf_settings(
     )
 
 
-def _directions(
-    row: Deployment, types: Mapping[str, str], is_current: bool, local: str
-) -> Iterator[Installed]:
+def _directions(row: Deployment, types: Mapping[str, str], local: str) -> Iterator[Installed]:
     """Yield a deployment's way there, and its way back if it has one. ``local``: as for ``layout_of``."""
     chain, path = planned_chain(row.plan), row.chain.path or 0
     nfs = nf_settings(with_plain_params(chain, row.plan, types), row.appliances, types)
     names = tuple(nf.name for nf in chain.nfs)
     forward = planned_table(row.plan)
-    split = split_spec(row.plan, chain, is_current=is_current)
-    there = Installed(
-        row.chain,
-        row,
-        path,
-        layout_of(forward, forward, nfs, local),
-        names,
-        nfs,
-        split,
-        is_current=is_current,
-    )
+    split = split_spec(row.plan, chain)
+    there = Installed(row.chain, row, path, layout_of(forward, forward, nfs, local), names, nfs, split)
     rule = rule_of(row.chain, row.plan)
     yield replace(there, matches=matches_of(rule, chain, types, is_return=False))
     if table := return_table(chain, *(root for root, _ in planned_routes(row.plan))):
@@ -525,15 +444,6 @@ def writes_checked(profile: ActionProfile) -> list[str]:
 
 def _path_spec(row: Installed, fabric: Fabric, device: Device) -> PathSpec:
     """Return one epoch of one path for a device, with the addresses of everybody who takes part."""
-    if any("reassembly" in nf for nf in row.nfs) and device.is_agent_older(REASSEMBLY_SINCE):
-        raise InvalidInputError("", f"update the agent of {device.name} to use an MPTCP-aware NF")
-    repliers = [name for name, nf in zip(row.names, row.nfs, strict=True) if nf.get("may_reply")]
-    if repliers and device.is_agent_older(REPLIES_SINCE):
-        raise InvalidInputError(
-            "", f"update the agent of {device.name}: the NF {repliers[0]} replies to senders"
-        )
-    if row.layout.segments and device.is_agent_older(SEGMENTS_SINCE):
-        raise InvalidInputError("", f"update the agent of {device.name} to use an appliance or a proxy")
     names = _names(row, device)
     macs = {names[name]: fabric.mac_of(name, pk) for name, pk in row.deployment.device_ids.items()}
     groups = groups_of(row.table, row.path, row.deployment.epoch) if fabric.replicates(row.deployment) else ()
@@ -554,7 +464,7 @@ def _path_spec(row: Installed, fabric: Fabric, device: Device) -> PathSpec:
         is_return=row.is_return,
         split=row.split,
         keeps_awake=row.deployment.plan.content.get("keeps_awake", False),
-        may_reply=bool(repliers),
+        may_reply=any(nf.get("may_reply") for nf in row.nfs),
         segments=row.layout.segments,
         steered=steered and replace(steered, operators=renamed(steered.operators)),
     )

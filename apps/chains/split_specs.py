@@ -13,17 +13,13 @@ from apps.chains.formats.device_spec import PoolSpec, SplitSpec
 from apps.chains.models import Plan
 
 
-def split_spec(plan: Plan, chain: Chain, *, is_current: bool) -> SplitSpec | None:
-    """Return it. Connections are remembered on a single route too, for when more follow.
-
-    Args:
-        is_current: whether all agents of the deployment know a NAT's ``pool``.
-    """
+def split_spec(plan: Plan, chain: Chain) -> SplitSpec | None:
+    """Return it. Connections are remembered on a single route too, for when more follow."""
     split = plan.content.get("split") or {"buckets": [0], "by": split_by(chain)}
     is_remembered = any(nf.profile.remembers for nf in chain.nfs)
     if not plan.content.get("split") and not (is_remembered and split["by"]):
         return None
-    pool = _pool(chain) if is_current else None
+    pool = _pool(chain)
     by = ("src", "src_port") if pool else tuple(split["by"])
     return SplitSpec(
         tuple(split["buckets"]), by, is_remembered, any(nf.is_mptcp_aware for nf in chain.nfs), pool

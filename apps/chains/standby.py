@@ -3,7 +3,7 @@
 from apps.chains.coverage import coverage_of, mode_of
 from apps.chains.mapping import planned_chain
 from apps.chains.models import AttachmentMode, Deployment, FailurePolicy
-from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, SWITCH_ROLE, attachment_of, can_stand_by
+from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, SWITCH_ROLE, attachment_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import TakeoverEffects
 from nfvportal.portal.inventory.desired_states import devices_mark, roles_mark
@@ -34,9 +34,7 @@ def effects(device: Device, idle: Device) -> TakeoverEffects:
         return TakeoverEffects("No chain is deployed yet.")
     point = attachment_of(device)
     traffic = f"the traffic of {', '.join(coverage_of(point).interfaces)}"
-    if not can_stand_by(idle):
-        effect = f"forward {traffic} unfiltered: its agent is too old to block it, so update it"
-    elif point.on_failure == FailurePolicy.OPEN:
+    if point.on_failure == FailurePolicy.OPEN:
         effect = f"forward {traffic} unfiltered, because the attachment point fails open"
     elif idle.desired_states.filter(role=CLASSIFIER_ROLE, applied_revision__isnull=False).exists():
         effect = f"block {traffic}, unless an earlier version of the chains still runs there"

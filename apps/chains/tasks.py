@@ -92,7 +92,6 @@ def reconcile() -> None:
     managed.managed_reconcile()
     losses.attachments_check()
     manifest_alarms.manifest_alarms_sweep()
-    alarms.stacking_check()
 
 
 def reconcile_work(_now: Expression) -> Work:

@@ -13,8 +13,6 @@ from nfvportal.common.checks import flag_of, list_of, object_of
 from nfvportal.common.errors import InvalidInputError
 
 PROTOCOL: Final = 2
-# Agents of the version before go on working; what they cannot do is said on their device's page.
-PROTOCOLS: Final = (1, 2)
 MAX_FRAME_BYTES: Final = 262_144
 MAX_SAMPLE_ROWS: Final = 4096
 MAX_COLUMNS: Final = 64

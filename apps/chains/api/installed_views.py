@@ -47,7 +47,7 @@ class ServerTypesSerializer(serializers.Serializer[Any]):
 
     id = serializers.IntegerField(help_text="The device's id.")
     name = serializers.CharField()
-    is_reported = serializers.BooleanField(help_text="False for an older agent, whose types are assumed.")
+    is_reported = serializers.BooleanField(help_text="False until its agent has listed its types.")
     types = InstalledTypeSerializer(many=True)
 
 

@@ -243,6 +243,7 @@ ALARMS = {
         flaps=0,
         description="A zone rule or block names a source address that a chain translates first, so it has no effect.",
     ),
+    # The next two are no longer raised; declared so that stored alarms stay visible.
     "chains.agent_bypasses": AlarmKind(
         "Old agent can bypass chains",
         "warning",
@@ -250,9 +251,7 @@ ALARMS = {
         0,
         "/devices/",
         flaps=0,
-        description="A WAN gateway with chains has an agent older than 0.12.0. With local break-out and QoS, a slice "
-        "or a reservation, inbound traffic skips a routed chain. Update the agent.",
-        asks_for_update=True,
+        description="No longer raised.",
     ),
     "chains.site_chain_bypassed": AlarmKind(
         "Site's chain bypassed",
@@ -261,7 +260,6 @@ ALARMS = {
         0,
         "/chains/{chain}/",
         flaps=0,
-        description="The traffic of a slice or another managed chain bypasses the site's chain, because the agent "
-        "of the attachment point is older than 0.9. Update the agent.",
+        description="No longer raised.",
     ),
 }

@@ -53,9 +53,7 @@ _STATUS = {
     "runs_after": Field(
         "string", "The site chains that a managed chain's traffic passes first.", is_list=True
     ),
-    "bypasses": Field(
-        "string", "The site chains that it bypasses: on request, or on an agent older than 0.9.", is_list=True
-    ),
+    "bypasses": Field("string", "The site chains that it bypasses on request.", is_list=True),
     "rate_pps": Field("number", "Measured packets per second.", is_optional=True),
     **{
         f"latency_{name}_ms": Field("number", f"Median of each second's {name} latency.", is_optional=True)

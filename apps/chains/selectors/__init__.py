@@ -12,8 +12,6 @@ from django.utils import timezone
 from apps.chains.engine.analysis.overlap import ports_shared
 from apps.chains.engine.catalogue import FOR_TESTS, HAZARDS
 from apps.chains.engine.nfs.nat import Nat
-from apps.chains.engine.plane.compile import CLASSIFIER
-from apps.chains.engine.plane.return_path import functions_back
 from apps.chains.events import (
     AlarmData,
     ChainData,
@@ -48,7 +46,6 @@ from apps.chains.models import (
 )
 from apps.chains.selectors.attachments import deployments_beside
 from apps.chains.selectors.hidden_sources import hidden_source_warnings
-from apps.chains.specs import TRACKING_SINCE
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.selectors import about_filter, alarm_list
 from nfvportal.portal.events.models import Event
@@ -210,13 +207,9 @@ def overlaps_of(plan: Plan) -> list[str]:
 
 def _precedence(plan: Plan, other: Deployment) -> Iterator[str]:
     pairs = (rule_of(plan.chain, plan), plan), (rule_of(other.chain, other.plan), other.plan)
-    (first, winner), (second, loser) = sorted(pairs, key=lambda each: each[0].rank)
+    (first, _), (second, loser) = sorted(pairs, key=lambda each: each[0].rank)
     if words := first.words_beside(second):
         yield f"{words}; that traffic skips {', '.join(nf.name for nf in planned_chain(loser).nfs)} of {second.chain}"
-        if functions_back(planned_chain(loser)) and not functions_back(planned_chain(winner)):
-            for device in Device.objects.filter(pk=other.device_ids[CLASSIFIER]):
-                if device.is_agent_older(TRACKING_SINCE):
-                    yield f"{second.chain} may drop its replies until the agent of {device.name} is updated"
 
 
 def ports_shared_of(plan: Plan) -> list[str]:

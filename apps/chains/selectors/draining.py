@@ -1,14 +1,10 @@
 """Which instances of a live chain still have connections, by the reports of their servers."""
 
-from typing import Final
-
 from apps.chains.engine.hybrid import leaves
 from apps.chains.mapping import instance_name, planned_chain, planned_routes
 from apps.chains.models import Deployment, Plan, ServerReport
 from nfvportal.portal.inventory.models import Device, DeviceStatus
 from nfvportal.portal.inventory.standby import active_ids
-
-IDLENESS_SINCE: Final = (0, 11)
 
 
 def draining_count(plan: Plan) -> int:
@@ -17,7 +13,7 @@ def draining_count(plan: Plan) -> int:
 
 
 def busy_route_count(row: Deployment) -> int:
-    """Return the number of routes up to the last one that is in use. Older agents do not tell, and do not drain."""
+    """Return the number of routes up to the last one that is in use."""
     roots, nfs = [root for root, _ in planned_routes(row.plan)], planned_chain(row.plan).nfs
     if len(roots) == 1:
         return 1
@@ -25,7 +21,7 @@ def busy_route_count(row: Deployment) -> int:
     reports = dict(ServerReport.objects.filter(device__in=machines.values()).values_list("device", "nfs"))
     # These have not told only while an NF starts, for example with the connections that it had before a restart.
     online = Device.objects.filter(pk__in=machines.values(), status=DeviceStatus.ONLINE)
-    telling = {each.pk for each in online if each.agent_version and not each.is_agent_older(IDLENESS_SINCE)}
+    telling = {each.pk for each in online if each.agent_version}
     for route in range(len(roots) - 1, 0, -1):
         for leaf in leaves(roots[route]):
             machine = machines[row.device_ids[leaf.server]]

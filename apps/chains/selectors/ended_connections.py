@@ -12,7 +12,7 @@ from apps.chains.mapping import planned_chain, rule_of, with_plain_params
 from apps.chains.models import NfType, Plan
 from apps.chains.selectors.attachments import classifier_of_plan, deployments_beside
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
-from apps.chains.specs import CLASSIFIER_ROLE, TRACKING_SINCE, matches_of
+from apps.chains.specs import CLASSIFIER_ROLE, matches_of
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import record
@@ -61,8 +61,6 @@ def ended_by(plan: Plan) -> dict[str, Any]:
     if not plan.is_feasible:
         raise InvalidInputError("plan", "is infeasible")
     device = active_machine(classifier_of_plan(plan), CLASSIFIER_ROLE)
-    if device.is_agent_older(TRACKING_SINCE):
-        return {"connections": [], "unknown": f"The agent of {device} is too old to list them."}
     try:
         answer = Question(device, wire.PREVIEW_CHANGE, {"role": CLASSIFIER_ROLE, "spec": {}}).answer()
         found = record(OpenConnections)(f"the answer of {device}", answer)

@@ -8,7 +8,8 @@ from typing import Any
 
 from apps.chains.engine.appliances import IMPLEMENTATIONS
 from apps.chains.engine.chain import Chain
-from apps.chains.engine.nfs.shipped import LEGACY_TYPES, shipped_types
+from apps.chains.engine.nfs.registry import MAKERS
+from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.formats.definition import settings_check
 from apps.chains.models import Appliance, NfType, RuleSet
 from apps.chains.rule_specs import has_rule_parameters
@@ -16,9 +17,10 @@ from apps.chains.specs import SERVER_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Device
 
-_LEGACY = [
+# What a server is assumed to run until it has reported its types.
+_ASSUMED = [
     {"name": name, "kind": "built-in", "source": "", "error": "", "declaration": ""}
-    for name in sorted(LEGACY_TYPES)
+    for name in sorted({*MAKERS, "nftables", "ngrep"})
 ]
 
 
@@ -32,7 +34,7 @@ def installed_types(types: Iterable[NfType] | None = None) -> list[dict[str, Any
             "id": pk,
             "name": name,
             "is_reported": reported is not None,
-            "types": [_shown(row, profiles, running or {}) for row in reported or _LEGACY],
+            "types": [_shown(row, profiles, running or {}) for row in reported or _ASSUMED],
         }
         for pk, name, reported, running in servers.values_list(
             "pk", "name", "chain_report__types", "chain_report__nfs"
@@ -49,7 +51,7 @@ def _shown(
         for instance, nf in sorted(running.items())
         if nf["type"] == row["name"] and nf["source"]
     ]
-    shown["confinement"] = row.get("confinement") or "unconfined"  # older agents confine nothing
+    shown["confinement"] = row.get("confinement") or "unconfined"
     planned = profiles.get(row["name"])
     if row["declaration"] and planned and json.loads(row["declaration"])["profile"] != planned:
         shown["error"] = (

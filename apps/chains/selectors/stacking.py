@@ -2,44 +2,38 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.mapping import rule_of
 from apps.chains.models import Chain, Deployment
-from apps.chains.specs import can_stack
 from nfvportal.portal.inventory.models import Device
 
 
 @dataclass(frozen=True, slots=True)
 class Stacking:
-    """The site chains that match some of a managed chain's traffic, by name.
-
-    Args:
-        outdated_device: the classifier, if they are bypassed only because its agent is too old.
-    """
+    """The site chains that match some of a managed chain's traffic, by name."""
 
     runs_after: tuple[str, ...] = ()
     bypasses: tuple[str, ...] = ()
-    outdated_device: Device | None = None
 
 
 def live_rules(classifiers: Iterable[Device]) -> dict[Device, dict[Chain, Rule]]:
-    """Return the rules of the live chains at some classifiers, as their agents apply them. One query."""
+    """Return the rules of the live chains at some classifiers. One query."""
     by_id = {device.pk: device for device in classifiers}
     live = Deployment.objects.filter(is_active=True, device_ids__classifier__in=list(by_id))
     found: dict[Device, dict[Chain, Rule]] = defaultdict(dict)
     for row in live.select_related("chain__managed", "plan").defer("chain__definition", "plan__inputs"):
         device, rule = by_id[row.device_ids[CLASSIFIER]], rule_of(row.chain, row.plan)
-        found[device][row.chain] = rule if can_stack(device) else replace(rule, is_stacked=False)
+        found[device][row.chain] = rule
     return found
 
 
 def stackings(live: Mapping[Device, Mapping[Chain, Rule]]) -> dict[Chain, Stacking]:
     """Return an entry for each managed chain among ``live_rules``."""
     found = {}
-    for device, rules in live.items():
+    for rules in live.values():
         of_site = [rule for rule in rules.values() if not rule.is_managed]
         for chain, rule in rules.items():
             if not rule.is_managed:
@@ -49,8 +43,7 @@ def stackings(live: Mapping[Device, Mapping[Chain, Rule]]) -> dict[Chain, Stacki
                 found[chain] = Stacking(runs_after=tuple(one.chain for one in met))
                 continue
             bypasses = tuple(one.chain for one in met if rule.rank < one.rank)
-            is_unwanted = bool(bypasses) and not chain.managed.skips_site_chain
-            found[chain] = Stacking(bypasses=bypasses, outdated_device=device if is_unwanted else None)
+            found[chain] = Stacking(bypasses=bypasses)
     return found
 
 

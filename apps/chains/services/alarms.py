@@ -9,7 +9,7 @@ from apps.chains.engine.fields import WRITABLE
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.mapping import definition_of, planned_chain
 from apps.chains.models import Chain, Deployment, DeploymentStatus, HopLatest, LatencySample
-from apps.chains.selectors.stacking import Stacking, live_rules, stackings
+from apps.chains.selectors.stacking import live_rules
 from apps.chains.specs import writes_checked
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.selectors import alarm_list
@@ -23,7 +23,6 @@ FUNCTION_SILENT: Final = "chains.function_silent"
 SILENT_AFTER_S: Final = 3.0
 UNDECLARED_WRITE: Final = "chains.undeclared_write"
 OVERSHADOWED: Final = "chains.overshadowed"
-SITE_CHAIN_BYPASSED: Final = "chains.site_chain_bypassed"
 SAMPLES_LOOKED_AT: Final = 16
 
 
@@ -117,30 +116,16 @@ def undeclared_write_record(*, event: Event) -> None:
 
 
 def overlaps_check(classifier_ids: Sequence[int]) -> None:
-    """Report the live chains at some classifiers that get no traffic, or that bypass a site's chain unasked."""
+    """Report the live chains at some classifiers that get no traffic."""
     live = live_rules(Device.objects.filter(pk__in=classifier_ids))
-    stacked = stackings(live)
-    lasting = Alarm.objects.filter(kind__in=(OVERSHADOWED, SITE_CHAIN_BYPASSED), lasts=True)
-    reported = set(lasting.values_list("kind", "key"))
+    reported = set(Alarm.objects.filter(kind=OVERSHADOWED, lasts=True).values_list("key", flat=True))
     for rules in live.values():
         for chain, rule in rules.items():
             key, data = key_of(chain), {"chain": chain.name}
-            messages = {
-                OVERSHADOWED: _shadow_message(rule, rules.values()),
-                SITE_CHAIN_BYPASSED: _bypass_message(stacked.get(chain, Stacking())),
-            }
-            for kind, message in messages.items():
-                if message:
-                    alarm_report(kind=kind, key=key, subject=chain.name, words=message, data=data)
-                elif (kind, key) in reported:
-                    alarm_clear(kind=kind, key=key)
-
-
-def stacking_check() -> None:
-    """Repeat ``overlaps_check`` where managed chains run: an agent's update changes the result without a deployment."""
-    managed = Deployment.objects.filter(is_active=True, chain__managed__isnull=False)
-    if ids := {each[CLASSIFIER] for each in managed.values_list("device_ids", flat=True)}:
-        overlaps_check(list(ids))
+            if message := _shadow_message(rule, rules.values()):
+                alarm_report(kind=OVERSHADOWED, key=key, subject=chain.name, words=message, data=data)
+            elif key in reported:
+                alarm_clear(kind=OVERSHADOWED, key=key)
 
 
 def _shadow_message(rule: Rule, rules: Iterable[Rule]) -> str:
@@ -148,15 +133,6 @@ def _shadow_message(rule: Rule, rules: Iterable[Rule]) -> str:
         if one.is_stacked == rule.is_stacked and one.rank < rule.rank and one.covers(rule):
             return f"{one.words_beside(rule)}. Change the match or priority of one chain, then plan and apply it."
     return ""
-
-
-def _bypass_message(stacking: Stacking) -> str:
-    if stacking.outdated_device is None:
-        return ""
-    chains = ", ".join(stacking.bypasses)
-    return (
-        f"Its traffic bypasses chain {chains} until the agent of {stacking.outdated_device.name} is updated."
-    )
 
 
 def _chain_of(data: Mapping[str, Any]) -> Chain | None:

@@ -27,6 +27,7 @@ from apps.chains.services.plans import plan_make
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.held import held_devices
 from nfvportal.portal.inventory.models import DeviceStatus
 from nfvportal.portal.inventory.standby import active_machine
 from nfvportal.portal.jobs.models import Job
@@ -35,7 +36,6 @@ from nfvportal.portal.jobs.services import job_start
 
 REMOVE: Final = "chains.remove"
 REASON: Final = "configuration"
-TYPE_REPORTS_SINCE: Final = (0, 7)
 
 
 def chains_with_state() -> QuerySet[Chain]:
@@ -155,12 +155,15 @@ def _start(request: DeploymentRequest) -> Job | None:
 
 
 def are_devices_connected(chain: Chain) -> bool:
-    """Whether a chain's classifier and one of its servers are online, and all its servers have been enrolled."""
+    """Whether a chain's classifier and one of its servers are online, and all have a current agent."""
     try:
         classifier = classifier_for(definition_of(chain))
     except InvalidInputError:
         return False
-    servers = set(server_statuses(classifier).values())
+    statuses = server_statuses(classifier)
+    if held_devices([classifier.pk, *(each.pk for each in statuses)]):
+        return False
+    servers = set(statuses.values())
     classifier = active_machine(classifier, CLASSIFIER_ROLE)
     return DeviceStatus.ONLINE in {classifier.status} & servers and DeviceStatus.UNKNOWN not in servers
 
@@ -175,7 +178,7 @@ def awaits_types(chain: Chain) -> bool:
     new = servers.filter(status=DeviceStatus.ONLINE, chain_report__types__isnull=True).exclude(
         agent_version=""
     )
-    if all(each.is_agent_older(TYPE_REPORTS_SINCE) for each in new):
+    if not new.exists():
         return False
     names, lacking = {each.name for each in servers}, servers_lacking()
     return any(names.issubset(lacking.get(nf["type"], ())) for nf in definition["nfs"])

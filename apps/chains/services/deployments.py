@@ -35,6 +35,7 @@ from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.events.services import event_publish
 from nfvportal.portal.inventory.answers import AnswerWord
 from nfvportal.portal.inventory.desired_states import devices_mark, roles_mark
+from nfvportal.portal.inventory.held import held_check
 from nfvportal.portal.inventory.models import DeviceStatus, Interface
 from nfvportal.portal.inventory.standby import active_answers, active_machine
 from nfvportal.portal.jobs.each import for_each
@@ -89,6 +90,7 @@ def _devices_of(plan: Plan) -> dict[str, int]:
     if missing := sorted(names - devices.keys()):
         limit = f"needs {missing[0]}, which is not a device with the role {SERVER_ROLE} that {classifier.name} reaches"
         raise InvalidInputError("plan", limit)
+    held_check(device.pk for device in devices.values())
     ends = Interface.objects.filter(device__in=devices.values(), name=FABRIC).exclude(mac="")
     known = set(ends.values_list("device_id", flat=True))
     for device in devices.values():
@@ -232,6 +234,7 @@ def removal_begin(*, chain: Chain, actor: Actor) -> Deployment | None:
         row = chain.deployments.select_related("chain", "plan").filter(status=DeploymentStatus.LIVE).first()
         if row is None or not row.is_active:
             return row
+        held_check(row.device_ids.values())
         row.is_active = False
         row.save(update_fields=["is_active"])
         audit_record(

@@ -24,7 +24,7 @@ from apps.chains.selectors.attachments import servers_reached
 from apps.chains.selectors.readiness import chains_for
 from apps.chains.services.analysis import types_of
 from apps.chains.services.deployment_requests import chains_with_state, deployment_state
-from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, STEERING_SINCE, attachment_of
+from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.section import Edit
 from nfvportal.portal.inventory.models import Device
@@ -136,7 +136,7 @@ class Insertion:
         wanted = [CLASSIFIER_ROLE]
         if CLASSIFIER_ROLE not in gateway.roles or not servers_reached(gateway).exists():
             wanted.append(SERVER_ROLE)
-        if role and SERVER_ROLE in (*gateway.roles, *wanted) and not gateway.is_agent_older(STEERING_SINCE):
+        if role and SERVER_ROLE in (*gateway.roles, *wanted):
             wanted.append(role)
         if added := [each for each in wanted if each not in gateway.roles]:
             yield Edit("devices", gateway.pk, {"roles": [*gateway.roles, *added]}, {"roles": gateway.roles})
@@ -202,9 +202,6 @@ class Insertion:
             ):
                 nf["params"] = _merged(params, function.params)
                 return list(nfs)
-        if networks and function.type == "url_filter" and self._gateway.is_agent_older(STEERING_SINCE):
-            limit = f"Update the agent of {self._gateway}: it cannot filter only some networks of the chain {chain}."
-            raise InvalidInputError("", limit)
         implementations = implementations_by_type()
         at = next((at for at, nf in enumerate(nfs) if implementations[nf["type"]] in _REWRITING), len(nfs))
         added = {

@@ -21,7 +21,7 @@ from apps.chains.selectors.nf_reports import servers_lacking, with_excluded_serv
 from apps.chains.selectors.reservations import plans_at, plans_on
 from apps.chains.services.calibration import constants_now, known_now
 from apps.chains.services.plans import chain_to_plan, cores_used, servers_at_hand
-from apps.chains.specs import CLASSIFIER_ROLE, can_stack
+from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.portal.inventory.models import Device, DeviceStatus
 from nfvportal.portal.inventory.standby import active_machine
 
@@ -50,8 +50,7 @@ class Place:
         *,
         skips_site_chain: bool = False,
     ) -> None:
-        self._skips_site_chain = skips_site_chain
-        self._is_stacked = not skips_site_chain and can_stack(classifier)
+        self._is_stacked = not skips_site_chain
         name = definition["name"]
         self._classifier = classifier
         self._chain = with_excluded_servers(chain_to_plan(definition), servers_lacking())
@@ -96,16 +95,13 @@ class Place:
         for rule in self._overlapping:
             if rule.is_managed or (not self._is_stacked and rule.priority >= self._rule.priority):
                 reason = f"Chain {rule.chain} already takes some of this traffic at {name}."
-                if not rule.is_managed and not self._skips_site_chain:
-                    reason += f" Update the agent of {name} to run both chains."
                 return Infeasible("match", reason)
         return None
 
     def _warnings(self) -> list[str]:
         if self._is_stacked:
             return []
-        until = "" if self._skips_site_chain else f" until the agent of {self._classifier.name} is updated"
-        return sorted({f"This traffic will bypass chain {rule.chain}{until}." for rule in self._overlapping})
+        return sorted({f"This traffic will bypass chain {rule.chain}." for rule in self._overlapping})
 
     def plan(self, rate_bps: float) -> Plan | Infeasible:
         """Return the best plan at a rate, or why there is none."""

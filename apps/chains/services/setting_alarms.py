@@ -19,14 +19,8 @@ from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import Device
 
-KINDS: Final = (
-    "chains.runs_routed",
-    "chains.network_missing",
-    "chains.sources_hidden",
-    "chains.agent_bypasses",
-)
-RUNS_ROUTED, NETWORK_MISSING, SOURCES_HIDDEN, AGENT_BYPASSES = KINDS
-NO_BYPASS_SINCE: Final = (0, 12)
+KINDS: Final = ("chains.runs_routed", "chains.network_missing", "chains.sources_hidden")
+RUNS_ROUTED, NETWORK_MISSING, SOURCES_HIDDEN = KINDS
 LIVE: Final = Deployment.objects.filter(is_active=True)
 TRANSPARENT: Final = AttachmentPoint.objects.filter(
     mode=AttachmentMode.TRANSPARENT, device__roles__contains=[CLASSIFIER_ROLE]
@@ -47,7 +41,7 @@ def naming_networks(rows: QuerySet[Deployment] = LIVE) -> Iterator[tuple[Deploym
 def settings_check() -> None:
     """Report the causes that last, and clear the others."""
     _servers_mark()
-    lasting = {*_report_modes(), *_report_networks(), *_report_translations(), *_report_agents()}
+    lasting = {*_report_modes(), *_report_networks(), *_report_translations()}
     for kind, key in Alarm.objects.filter(kind__in=KINDS, lasts=True).values_list("kind", "key"):
         if (kind, key) not in lasting:
             alarm_clear(kind=kind, key=key)
@@ -95,20 +89,3 @@ def _report_translations() -> Iterator[tuple[str, str]]:
                     kind=SOURCES_HIDDEN, key=key, subject=name, words=f"{words}.", data={"chain": name}
                 )
                 yield SOURCES_HIDDEN, key
-
-
-def _report_agents() -> Iterator[tuple[str, str]]:
-    ids = set(LIVE.values_list(f"device_ids__{CLASSIFIER}", flat=True))
-    gateways = Device.objects.filter(pk__in=ids, roles__contains=["wan.gateway"])
-    for device in Device.objects.filter(Q(pk__in=gateways) | Q(standby_for__in=gateways)).only(
-        "name", "site", "agent_version"
-    ):
-        if device.is_agent_older(NO_BYPASS_SINCE):
-            key = f"device:{device.pk}"
-            words = (
-                f"With agent {device.agent_version}, QoS can let inbound traffic skip its chains. Update it."
-            )
-            alarm_report(
-                kind=AGENT_BYPASSES, key=key, subject=device.name, words=words, site_id=device.site_id
-            )
-            yield AGENT_BYPASSES, key

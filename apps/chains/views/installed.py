@@ -57,7 +57,7 @@ def status_of(row: NfType, servers: Sequence[Json]) -> list[object]:
 
 def _cause(server: Json, errors: dict[int, str]) -> str:
     if not server["is_reported"]:
-        return "its agent is not enrolled, or needs an update"
+        return "its agent has not listed its types yet"
     return errors.get(server["id"], "not installed")
 
 

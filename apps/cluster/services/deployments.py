@@ -20,6 +20,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.held import held_check
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import fields_save
 
@@ -61,6 +62,7 @@ def deployment_create(
     if offloads is None:
         offloads = () if is_etcd else ("quorum",)
     addresses = _addresses(members, {})
+    held_check(device.pk for device in addresses)
     port = port or next(one for one in count(DEFAULT_PORTS[backend], 2) if not _port_user(addresses, one))
     authority, secret = Authority.create(), secrets.token_hex(32)
     certificate, key = authority.issue()
@@ -196,6 +198,7 @@ def _members_set(deployment: Deployment, members: Members, replaced: Device | No
     if deployment.backend != ClusterKind.ETCD:
         raise InvalidInputError("members", "can be changed only with the backend etcd")
     quorum_check(deployment, kept)
+    held_check(device.pk for device in addresses)
     devices_mark(row.device_id for row in rows)
     deployment.members.exclude(device__in=kept).delete()
     deployment.generation += 1

@@ -11,6 +11,7 @@ from apps.cluster.specs.deployments import CLOSED, credentials_of, deployment_st
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.held import held_check
 from nfvportal.portal.inventory.models import Device
 
 
@@ -54,6 +55,7 @@ def snapshot_restore(
             "snapshot", f"is on {device.name}, whose agent is not reporting: choose another"
         )
     former = list(deployment.members.all())
+    held_check(member.device_id for member in former)
     deployment.members.all().delete()
     deployment.generation += 1
     deployment.restore_count += 1

@@ -25,6 +25,7 @@ from apps.cluster.specs.deployments import credentials_of, deployment_status
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.sealing import seal
 from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.held import held_check
 
 
 @transaction.atomic
@@ -39,6 +40,7 @@ def rotation_start(*, deployment: Deployment, actor: Actor) -> None:
         raise InvalidInputError("backend", "must be etcd for a rotation")
     if deployment.rotation:
         raise InvalidInputError("", f"a rotation is under way. {Rotation(deployment.rotation).label}")
+    held_check(member.device_id for member in deployment.members.all())
     _require_ready(deployment)
     old, new = authority_of(deployment), Authority.create()
     deployment.secrets |= {"ca_certificate": old.certificate, "next_ca": [*new]}

@@ -1,6 +1,5 @@
 """Fallback routing in the portal: its part of a switch's spec, and the state that the switches report."""
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -13,21 +12,12 @@ from apps.cluster.engine.routes.fallback import link_cost_us
 from apps.cluster.models import Protection
 from nfvportal.portal.inventory.models import Device
 
-SUPPORTED_SINCE: Final = (0, 7)
 REPORT_LISTS: Final = ("adjacent", "bypassed", "rerouted", "unreachable")
-
-
-def is_supported(device: Device) -> bool:
-    """Return whether the agent accepts the fallback part of a spec. One that is not enrolled yet will."""
-    version = re.match(r"(\d+)\.(\d+)", device.agent_version)
-    return version is None or (int(version[1]), int(version[2])) >= SUPPORTED_SINCE
 
 
 def protection_spec(protection: Protection, device: Device) -> dict[str, Any]:
     """Return a switch's static routes and fallback routing for one cluster; see ``agent/switches/spec.py``."""
     static, network = dict(protection.specs[str(device.pk)]), protection.network
-    if not is_supported(device):
-        return static
     numbers = network["devices"]
     switch = next(name for name, number in numbers.items() if number == device.pk)
     links = {}
@@ -51,7 +41,7 @@ class SwitchStatus:
     """Fallback routing on one switch.
 
     Args:
-        state: ``standby``, ``rerouting``, ``partitioned``, ``blocked``, ``unsupported`` or ``unknown``.
+        state: ``standby``, ``rerouting``, ``partitioned``, ``blocked`` or ``unknown``.
         adjacent: links that carry advertisements; ``bypassed``: links that are down or lose packets.
         rerouted: members that it reaches through fallback routing; ``unreachable``: members without a route.
     """
@@ -98,7 +88,7 @@ def fallback_status(protection: Protection | None) -> FallbackStatus:
         elif len(ends) == 2:
             blocked[a].append(link)
             blocked[b].append(link)
-    devices = Device.objects.only("name", "agent_version").in_bulk(numbers.values())
+    devices = Device.objects.only("name").in_bulk(numbers.values())
     switches = [
         _switch_status(name, devices.get(number), reports.get(name), blocked[name])
         for name, number in sorted(numbers.items())
@@ -109,8 +99,6 @@ def fallback_status(protection: Protection | None) -> FallbackStatus:
 def _switch_status(
     name: str, device: Device | None, report: Mapping[str, Any] | None, blocked: Sequence[str]
 ) -> SwitchStatus:
-    if device and not is_supported(device):
-        return SwitchStatus(name, device, "unsupported", "The agent has static routes only. Update it.")
     if report is None:
         return SwitchStatus(name, device, "unknown", "No recent report from the agent.")
     state = "partitioned" if report["unreachable"] else "rerouting" if report["rerouted"] else "standby"

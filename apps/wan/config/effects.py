@@ -56,8 +56,6 @@ def _panel(
             name: value for name, value in lans[gateway.pk].items() if name not in ("reservations", "leases")
         }
         active = gateway.standby.at_work if hasattr(gateway, "standby") else gateway
-        if gateway.pk in modes and active.is_agent_older((0, 12)):
-            unknown.append(f"The agent of {active} is too old to preview Internet access.")
         questions[gateway] = Question(
             active,
             wire.PREVIEW_CHANGE,

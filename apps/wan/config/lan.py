@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
 from django import forms
-from django.db.models import Count, Model, Q, QuerySet
+from django.db.models import Count, Model, QuerySet
 
 from apps.wan.api import lan
 from apps.wan.config import policy_names
@@ -16,7 +16,6 @@ from apps.wan.forms import rows
 from apps.wan.models.lan import LanNetwork, ZonePolicy
 from apps.wan.selectors.renumbering import renumbering_warnings
 from apps.wan.services.lan import lan_delete, lan_save
-from apps.wan.specs.lan import MAC_BLOCKS_SINCE, unsupported_options
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data, Edit
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
@@ -108,20 +107,12 @@ class Networks(_LanSection):
 
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
-        """Warn of orphaned addresses, and of VLANs and DHCP options that a gateway cannot have."""
+        """Warn of orphaned addresses, and of VLANs that a gateway cannot have."""
         yield from renumbering_warnings(records)
         if tagged := [
             each.key[0] for each in records if each.section == "wan.networks" and each.after.get("vlan")
         ]:
             yield from kernel_warnings(Device.objects.filter(name__in=tagged), ["wan.vlans"])
-        changed = [
-            each.object_id
-            for each in records
-            if each.section == "wan.networks" and each.after.get("dhcp_options")
-        ]
-        for row in LanNetwork.objects.filter(pk__in=changed):
-            for option in unsupported_options(row):
-                yield f"{row.gateway} does not send the DHCP option {option} until its agent is updated."
 
 
 class DhcpReservations(_LanSection):
@@ -201,18 +192,6 @@ class Settings(_LanSection):
     effects = ENDED
     effect_fields = ("zone_policy", "blocked_hosts")
     address_fields = ("blocked_hosts", "name_servers", "forwarded_domains")
-
-    @classmethod
-    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
-        """Warn of agents that are too old to block MAC addresses."""
-        names = [
-            each.key[0]
-            for each in records
-            if each.section == "wan.lan_settings" and each.after.get("blocked_hosts")
-        ]
-        for machine in Device.objects.filter(Q(name__in=names) | Q(standby_for__name__in=names)):
-            if machine.is_agent_older(MAC_BLOCKS_SINCE):
-                yield f"{machine} blocks only IP addresses until its agent is updated."
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return rows for the domains, and the helpers as choices."""

@@ -10,10 +10,8 @@ from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import rules_of
 from apps.wan.models.history import LanHost
 from apps.wan.models.lan import LanNetwork, LanSettings, UsageHour
-from apps.wan.specs.lan import MAC_BLOCKS_SINCE
 from nfvportal.common.inputs.notations import canonical_address, is_address
 from nfvportal.portal.accounts.access import AnyUser, within_sites
-from nfvportal.portal.inventory.models import Device
 
 
 def hosts_of(user: AnyUser) -> QuerySet[LanHost]:
@@ -52,10 +50,8 @@ def network_of(host: LanHost, networks: Iterable[LanNetwork]) -> LanNetwork | No
 
 
 def blocking_entries(host: LanHost) -> list[str]:
-    """Return what ``blocked_hosts`` needs: its MAC address and, where that is not enough, its IP addresses."""
-    machines = Device.objects.filter(Q(pk=host.gateway_id) | Q(standby_for=host.gateway_id))
-    needs_addresses = not host.mac or any(each.is_agent_older(MAC_BLOCKS_SINCE) for each in machines)
-    return [*filter(None, [host.mac]), *(current_addresses(host) if needs_addresses else ())]
+    """Return what ``blocked_hosts`` needs: its MAC address or, without one, its IP addresses."""
+    return [host.mac] if host.mac else current_addresses(host)
 
 
 def current_addresses(host: LanHost) -> list[str]:

@@ -46,7 +46,7 @@ from apps.wan.mapping import drained_of, idle_s_of, mapping_from_json, undrained
 from apps.wan.models import Drill, DrillState, LanNetwork, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.diagnoses import pending_diagnoses
 from apps.wan.specs.internet import class_matches, internet_policy, needs_proxy, proxy_bypass
-from apps.wan.specs.lan import LanSpecs, lan_for_agent
+from apps.wan.specs.lan import LanSpecs
 from apps.wan.specs.reservations import reservation_specs
 from apps.wan.specs.routing import RoutingSpecs
 from nfvportal.common.errors import InvalidInputError
@@ -138,14 +138,11 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             _standby_spec(standby_of[device], device) if device in standby_of else None,
             routing.bgp(first.pk),
             tuple(read_record(CheckRequest, "diagnoses", each) for each in diagnoses.get(device.pk, ())),
-            lan_for_agent(lans.spec(first.pk, specs, is_standby=is_standby), device),
+            lans.spec(first.pk, specs, is_standby=is_standby),
         )
         if not (asked or settings.standby or settings.bgp.neighbours or settings.lan != NO_LAN):
             return None
-        spec = write_gateway_spec(asked, settings)
-        # The first agents, which report no archive, read a single pair from the top level and reject anything else.
-        is_first_agent = "kernel" in device.capabilities and "archive" not in device.capabilities
-        return spec["pairs"][0] | spec if is_first_agent and asked else spec
+        return write_gateway_spec(asked, settings)
 
     return list(map(whole_spec, devices, firsts))
 

@@ -4,7 +4,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, filterfalse
-from typing import Final
 
 from django.db.models import Q
 
@@ -21,14 +20,11 @@ from apps.wan.formats.lan_spec import (
     Host,
     LanSpec,
     Network,
-    is_mac,
 )
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.models import BgpNeighbour, SitePair, VirtualSubnet
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, PortForward
-from nfvportal.portal.inventory.models import Device, Site
-
-MAC_BLOCKS_SINCE: Final = (0, 12)
+from nfvportal.portal.inventory.models import Site
 
 
 def counts_usage(settings: LanSettings | None, *, has_networks: bool) -> bool:
@@ -143,26 +139,9 @@ class LanSpecs:
         )
 
 
-def lan_for_agent(lan: LanSpec, device: Device) -> LanSpec:
-    """Return a spec in which an older agent has zone rules for the blocked IP addresses."""
-    if not (lan.blocked_hosts and device.is_agent_older(MAC_BLOCKS_SINCE)):
-        return lan
-    denials = rules_of(f"deny {each} to any" for each in lan.blocked_hosts if not is_mac(each))
-    return replace(lan, rules=denials + lan.rules, blocked_hosts=())
-
-
-def unsupported_options(row: LanNetwork) -> list[str]:
-    """Return the DHCP options for which an older agent of the site would reject its whole spec."""
-    found = [each for each in row.dhcp_options if "\\" in each]
-    machines = Device.objects.filter(Q(pk=row.gateway_id) | Q(standby_for=row.gateway_id)) if found else ()
-    return found if any(each.is_agent_older((0, 11)) for each in machines) else []
-
-
 def _network(row: LanNetwork) -> Network:
     first, last = parse_range("dhcp_range", row.dhcp_range, row.address)
-    withheld = unsupported_options(row)
-    options = tuple(each for each in row.dhcp_options if each not in withheld)
-    dhcp = Dhcp(first, last, row.lease_minutes, options) if row.has_dhcp else None
+    dhcp = Dhcp(first, last, row.lease_minutes, tuple(row.dhcp_options)) if row.has_dhcp else None
     return Network(row.name, row.interface, row.address, row.zone, row.vlan or 0, row.address6, dhcp)
 
 

@@ -123,8 +123,5 @@ def _helpers(own: GatewayPanels) -> SitePanel:
         ("Protocol", "Control port"),
         [[Cell(name.upper()), Cell(str(HELPERS[name][1]))] for name in names],
         "None. Active FTP, TFTP, and some SIP and PPTP clients need one to pass NAT.",
-        warning="Update the gateway's agent: it ignores these."
-        if names and own.gateway.is_agent_older((0, 11))
-        else "",
         actions=own.actions(("Edit helpers", "settings/helpers/")),
     )

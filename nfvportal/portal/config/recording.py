@@ -14,6 +14,8 @@ from nfvportal.portal.config.entries import key_of
 from nfvportal.portal.config.masks import snapshot
 from nfvportal.portal.config.models import ChangeRecord, ChangeSet
 from nfvportal.portal.config.section import Data, Section, SystemActor, section_named
+from nfvportal.portal.inventory.held import held_devices
+from nfvportal.portal.notices.words import names_line
 
 # Up to here, a number without a unit was probably meant as Mbit/s.
 IMPLAUSIBLE_BPS: Final = 10_000
@@ -90,6 +92,8 @@ class Recorder:
             record.change_set = row
         ChangeRecord.objects.bulk_create(self.records, batch_size=1000)
         self.warnings += _rate_warnings(self.records)
+        if held := [device.name for device in held_devices(self.device_ids)]:
+            self.warnings.append(f"This change waits for an update of the agent on {names_line(held)}.")
         for target in registry().config_sections.values():
             self.warnings += resolve_name(target).review(self.records)
 

@@ -1,4 +1,4 @@
-"""Keeps the alarms for offline devices, rolled-back changes and missing packages equal to the inventory's state."""
+"""Keeps the alarms for offline and held devices, rolled-back changes and missing packages up to date."""
 
 import time
 from datetime import timedelta
@@ -12,18 +12,20 @@ from nfvportal.common import wire
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import MAX_MESSAGE_LENGTH, AlarmReport, alarms_update
 from nfvportal.portal.fleet.sessions import ADMITTING
+from nfvportal.portal.inventory.held import held_devices
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
 
 OFFLINE: Final = "inventory.device_offline"
 ROLLED_BACK: Final = "inventory.change_rolled_back"
 PACKAGES_MISSING: Final = "inventory.packages_missing"
+AGENT_HELD: Final = "inventory.agent_held"
 OFFLINE_FOR_S: Final = 60
 SWEEP_GAP_S: Final = 30  # a longer gap between two sweeps was an outage of the portal
 RUNNING_SINCE: Final = "inventory:sweeping_since"
 
 
 def device_alarms_sweep() -> None:
-    """Open, update and close these alarms. Six queries while nothing changes."""
+    """Open, update and close these alarms. Eight queries while nothing changes."""
     offline = Device.objects.filter(status=DeviceStatus.OFFLINE).exclude(roles=[])
     late = offline.filter(status_since__lte=timezone.now() - timedelta(seconds=OFFLINE_FOR_S))
     advice = (
@@ -45,6 +47,15 @@ def device_alarms_sweep() -> None:
     }
     _reconcile(ROLLED_BACK, causes, may_open=True)
     _reconcile(PACKAGES_MISSING, _packages_missing(), may_open=True)
+    _reconcile(AGENT_HELD, _agents_held(), may_open=True)
+
+
+def _agents_held() -> dict[str, tuple[Device, str]]:
+    advice = "It keeps its last configuration, and receives no changes. Update the agent under Devices."
+    return {
+        f"device:{row.pk}": (row, f"The agent {row.agent_version} of {row.name} is too old. {advice}")
+        for row in held_devices()
+    }
 
 
 def _packages_missing() -> dict[str, tuple[Device, str]]:

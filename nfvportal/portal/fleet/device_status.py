@@ -39,6 +39,7 @@ CONDITIONS: dict[str, Condition] = {
     "rolled back": Condition("failed", True, "{role}: {reason}"),
     "failed": Condition("failed", True, "Could not apply {role}: {reason}"),
     "incomplete": Condition("warning", True, "Cannot compute the desired state of {role}: {reason}"),
+    "held": Condition("warning", True, "The agent is too old. Changes wait until it is updated."),
     "no response": Condition("warning", True, "The agent has not acknowledged the desired state of {role}."),
     "never connected": Condition("warning", True, "Run the enrolment command on the device."),
     "applying": Condition("connecting", False, "Applying {role}."),
@@ -95,6 +96,8 @@ def _line(device: Device, answers: Sequence[Answer], now: datetime) -> DeviceLin
 def _condition(answer: Answer, now: datetime) -> str:
     if answer.is_rolled_back:
         return "rolled back"
+    if answer.is_held:
+        return "held"
     is_late = answer.word == AnswerWord.WAITING and answer.since and now - answer.since > LATE_AFTER
     return "no response" if is_late else ANSWERS[answer.word]
 
@@ -126,6 +129,7 @@ ROLE_STATUSES: dict[AnswerWord, RoleStatus] = {
     ),
 }
 ROLLED_BACK: Final = RoleStatus("failed", "Reported", "Correct the change, or fix the network and retry.")
+HELD: Final = RoleStatus("warning", "Last changed", "Update the agent under Devices.")
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +172,8 @@ def _role_line(device: Device, role: str, spec: Spec | None, answer: Answer | No
     text = "" if spec is None else _spec_text(spec)
     if answer and answer.is_rolled_back:
         return RoleLine(role, words, answer, ROLLED_BACK, text)
+    if answer and answer.is_held:
+        return RoleLine(role, words, answer, HELD, text)
     return RoleLine(role, words, answer, ROLE_STATUSES[answer.word] if answer else None, text)
 
 

@@ -28,6 +28,7 @@ from nfvportal.portal.inventory.desired_states import (
     devices_mark,
     held_roles_note,
 )
+from nfvportal.portal.inventory.held import is_held
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
 from nfvportal.portal.inventory.services import device_authenticate, token_hash
 
@@ -126,8 +127,8 @@ def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> None:
     for device_id, session_id, hello in sessions:
         if (device := devices.get(device_id)) is None:  # just deleted; its session ends at the next step
             continue
-        if device.agent_version != hello.version and (device.agent_version or device.standby_for_id):
-            devices_mark([device_id])  # specs depend on the version
+        if is_held(device.agent_version) != is_held(hello.version):
+            devices_mark([device_id])
         if is_new_boot := device.boot_id != hello.boot_id:
             if hello.boot_id == device.former_boot_id:
                 _clone_report(device)

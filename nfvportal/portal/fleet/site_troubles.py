@@ -34,7 +34,7 @@ def site_troubles(
         elif answer.word == AnswerWord.SILENT:
             if answer.since:
                 found |= offline_trouble(name)
-        elif not answer.is_applied:
+        elif not answer.is_applied and not (is_update and answer.is_held):
             verb = f"rolled {what} back" if answer.is_rolled_back else f"cannot apply {what}"
             key = f"failed {name} {answer.role if is_update else answer.reason}"
             found[key] = Trouble(f"{name} {verb}: {answer.reason}", not is_update)

@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from nfvportal.common import wire
+from nfvportal.portal.inventory.held import HELD
 from nfvportal.portal.inventory.models import DesiredState, DeviceMark, DeviceStatus
 
 
@@ -66,9 +67,21 @@ class Answer:
         return APPLY_STATES[self.word]
 
     @property
+    def label(self) -> str:
+        """What pages call its state."""
+        if self.is_rolled_back:
+            return "rolled back"
+        return "held" if self.is_held else self.apply_state
+
+    @property
     def is_rolled_back(self) -> bool:
         """Whether the device reverted the newest spec to reach the portal again."""
         return self.word == AnswerWord.REFUSED and self.reason.startswith(wire.ROLLED_BACK)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a newer spec waits for an update of the agent."""
+        return self.word == AnswerWord.INCOMPLETE and self.reason == HELD
 
     @property
     def is_applied(self) -> bool:

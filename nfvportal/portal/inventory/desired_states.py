@@ -30,6 +30,7 @@ from nfvportal.portal.events.bulk_reactions import yields_to_storm
 from nfvportal.portal.inventory.agent_messages import agent_tell, agents_tell
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.desired import SPECS, Spec, specs_of
+from nfvportal.portal.inventory.held import HELD, is_held
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus
 from nfvportal.portal.inventory.standby import inheritance, role_spec
 from nfvportal.portal.web.live.publish import publish
@@ -286,7 +287,10 @@ def _spec_of(device: Device, role: str, state: DesiredState, known: KnownSpecs) 
     except Exception as error:  # a fault of ours in one role must not keep the others from their specs
         logger.exception("could not compute %s of %s", role, device.name)
         return state.spec, f"the portal failed to compute it: {type(error).__name__}: {error}"[:1000]
-    return json.loads(text), ""  # as it is stored: tuples and numbers for keys would differ for ever
+    spec = json.loads(text)  # as it is stored: tuples and numbers for keys would differ for ever
+    if spec is not None and spec != state.spec and is_held(device.agent_version):
+        return state.spec, HELD
+    return spec, ""
 
 
 def desired_state_applied(*, device_id: int, role: str, revision: int, ok: bool, error: str | None) -> None:

@@ -1,7 +1,5 @@
 """The inventory's tables."""
 
-import re
-
 from django.core.exceptions import ValidationError
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
@@ -141,11 +139,6 @@ class Device(models.Model):
     def all_roles(self) -> list[str]:
         """Its own roles, and those that it runs as a standby."""
         return list(dict.fromkeys([*self.roles, *self.inherited_roles]))
-
-    def is_agent_older(self, version: tuple[int, int]) -> bool:
-        """Whether its agent has reported a version below this major and minor number."""
-        found = re.match(r"(\d+)\.(\d+)", self.agent_version)
-        return found is not None and (int(found[1]), int(found[2])) < version
 
     def principal(self, role: str) -> "Device":
         """Return the device whose settings it follows in a role: the one that it stands by for, or itself."""

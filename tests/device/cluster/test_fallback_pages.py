@@ -16,7 +16,7 @@ from apps.cluster.services.protections import protection_apply
 from apps.cluster.tasks import ingest_switch_samples
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
-from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.models import Interface
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.people import session_client
 from tests.unit.cluster.engine.routes.networks import delay_ms, has_way, network
@@ -48,15 +48,13 @@ def report(cluster: Cluster, *switches: str, missing: str = "", **fields: object
         ingest_switch_samples(wiring.devices[switch], {"cluster": [cluster.pk], "fallback": [status]})
 
 
-def test_each_link_has_its_own_key_and_old_agents_get_static_routes(cluster: Cluster) -> None:
-    Device.objects.filter(name="sw-6").update(agent_version="0.6.0")
+def test_each_link_has_its_own_key(cluster: Cluster) -> None:
     protection_apply(cluster=cluster, actor="test")
     one, two = (parse_switch_spec(specs()[name])[0].fallback for name in ("sw-1", "sw-2"))
     near, far = one.links["sw1-sw2"], two.links["sw1-sw2"]
     assert (near.path.local, near.path.peer, near.key) == (far.path.peer, far.path.local, far.key)
     assert len({link.key for link in one.links.values()}) == 3
     assert (one.attached, one.switch_count) == (("ctl-1",), 6)
-    assert specs()["sw-6"]["clusters"][0].keys() == {"number", "source", "members", "ports", "table"}
 
 
 def test_reports_show_on_the_page_in_rest_and_as_an_alarm(cluster: Cluster) -> None:

@@ -16,7 +16,6 @@ from apps.chains.services.chains import chain_create
 from apps.chains.services.nf_health import nf_health_record
 from apps.chains.services.nf_types import nf_type_delete, nf_type_parse, nf_type_update
 from apps.chains.services.plans import plan_make
-from apps.chains.specs import server_spec
 from apps.chains.tasks import check_failover
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
@@ -219,9 +218,6 @@ def test_a_bridge_without_a_profile_can_use_all_instances_and_drain_one(admin):
     report("two", in_use=["two", "three"], one="no carrier", two="", three="")
     assert "runs on two, three; an instance" in alarms()["chains.appliance_degraded"]
 
-    Device.objects.update(agent_version="0.11.0")
-    with pytest.raises(InvalidInputError, match="update the agent of dc-server-1 to use spreads_connections"):
-        server_spec(Device.objects.get(name=ONE))
     nf_type_update(slug="wall", fields=DECLARED, actor=None)
     with pytest.raises(InvalidInputError, match="is for bridges without a declared profile"):
         plan_make(chain=row.chain)

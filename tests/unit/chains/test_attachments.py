@@ -17,7 +17,6 @@ from apps.chains.services import deployments, losses
 from apps.chains.services.calibration import measured_of
 from apps.chains.services.plans import plan_make, servers_at_hand
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
 from tests.support.chains import (
     agent_event,
@@ -182,15 +181,6 @@ def test_a_live_chain_without_a_working_classifier_is_an_alarm():
     assert "no longer a classifier" in lasting(losses.NOT_ATTACHED)[0]
 
 
-def test_an_old_agent_gets_no_options_that_it_would_ignore():
-    box = box_make("box", on_failure="open")
-    assert desired_spec("box", "chains.classifier")["on_failure"] == "open"
-    Device.objects.filter(pk=box.pk).update(agent_version="0.1.0")
-    devices_mark([box.pk])
-    devices_answer()
-    assert "update the agent of box" in DesiredState.objects.get(role="chains.classifier").problem
-
-
 @pytest.mark.parametrize(
     ("fields", "error"),
     [
@@ -278,9 +268,9 @@ def test_a_program_gets_pieces_and_may_let_the_kernel_have_its_released_flows(pa
     assert bulk_to_json(table, nfs, offloads_flows=is_on) == {
         "long_frames": "segments", "is_offloadable": False, "takes_pieces": True, **released
     }  # fmt: skip
-    for needs_segments in ({"writes": ["ip_tos"]}, {"may_reply": True}, {"reassembly": "inline"}):
+    for needs_segments in ({"writes": ["ip_tos"]}, {"may_reply": True}):
         assert "takes_pieces" not in bulk_to_json(
-            table, [nfs[0], nfs[1] | needs_segments], offloads_flows=is_on, is_current=False
+            table, [nfs[0], nfs[1] | needs_segments], offloads_flows=is_on
         )
 
 

@@ -7,7 +7,7 @@ from django.utils import timezone
 
 from apps.chains.engine.hybrid import leaves
 from apps.chains.engine.nfs.declaration import class_declaration, declaration_of
-from apps.chains.engine.nfs.shipped import LEGACY_TYPES
+from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.programs.library import read_manifest
 from apps.chains.mapping import planned_root
 from apps.chains.models import Deployment, NfType, ServerReport
@@ -35,7 +35,7 @@ from tests.support.faulty_nfs import Filter, Passive
 
 
 def report(device, **declared):
-    types = [{"name": name, "kind": "built-in"} for name in LEGACY_TYPES]
+    types = [{"name": name, "kind": "built-in"} for name in MAKERS]
     for name, one in declared.items():
         text = one if isinstance(one, str) else class_declaration(name, one)
         types.append({"name": name, "kind": "package", "source": "faulty 1.0", "declaration": text})
@@ -85,7 +85,7 @@ def test_a_shipped_passive_program_stays_in_sequence(fabric):
     assert not plan_make(chain=chain_make(types=("ngrep", "ids"))).content["obligations"]
 
 
-def test_older_agents_keep_their_types(fabric):
+def test_a_server_that_has_not_reported_is_assumed_to_run_the_basic_types(fabric):
     usable = {slug for slug, servers in servers_lacking().items() if not servers}
     assert len(usable) == 14
     assert "suricata_ids" not in usable

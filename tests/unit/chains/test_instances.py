@@ -12,6 +12,7 @@ from apps.chains.services.plans import plan_make
 from apps.chains.services.scaling import scaled_plan
 from apps.chains.specs import classifier_spec, server_spec
 from apps.chains.tasks import check_load
+from nfvportal import __version__
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device
@@ -40,11 +41,10 @@ def report(server, instance, **said):
     )
 
 
-@pytest.mark.parametrize(("agent_version", "count"), [("0.12.0", 2), ("0.10.0", 1)])
-def test_an_instance_that_is_starting_may_have_connections(live, agent_version, count):
-    Device.objects.update(agent_version=agent_version)
+def test_an_instance_that_is_starting_may_have_connections(live):
+    Device.objects.update(agent_version=__version__)
     report(servers(live.plan)[1], "nat.2")
-    assert len(servers(scaled_plan(live, 1))) == count
+    assert len(servers(scaled_plan(live, 1))) == 2
 
 
 def test_a_surplus_instance_drains_until_it_is_idle(live):
@@ -79,7 +79,7 @@ def test_an_nf_with_connections_stays_on_its_server_unless_it_is_pinned(live):
         assert servers(plan_with()) == [server]
 
 
-def test_instances_divide_the_pool_once_all_agents_can(live):
+def test_instances_divide_the_pool(live):
     def pools():
         split = classifier_spec(Device.objects.get(name="dc-classifier"))["paths"][0]["split"]
         params = [
@@ -88,8 +88,6 @@ def test_instances_divide_the_pool_once_all_agents_can(live):
         return split.get("pool"), [(one.get("pool_part"), one.get("pool_parts")) for one in params]
 
     assert pools() == ({"public": "203.0.113.5", "port_low": 1024, "size": 64_512}, [(0, 2), (1, 2)])
-    Device.objects.filter(name=servers(live.plan)[1]).update(agent_version="0.10.0")
-    assert pools() == (None, [(None, None)] * 2)
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ import pytest
 
 from apps.chains.services import plan_job
 from apps.chains.services.deployment_requests import deployment_request, requests_advance
+from nfvportal import __version__
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.jobs.models import Job
 from tests.support.chains import box_make, chain_make, devices_answer, servers_report
@@ -13,18 +14,15 @@ from tests.support.chains import box_make, chain_make, devices_answer, servers_r
 pytestmark = pytest.mark.usefixtures("fabric")
 
 
-def chain_on_new_server(nf_type, agent_version="0.12.0"):
+def chain_on_new_server(nf_type):
     box_make("box")
-    Device.objects.update(agent_version=agent_version)
+    Device.objects.update(agent_version=__version__)
     return chain_make("web", (nf_type,), attachment="box", rate_pps=100)
 
 
-@pytest.mark.parametrize(
-    ("nf_type", "agent_version", "waits"),
-    [("suricata_ips", "0.12.0", True), ("monitor", "0.12.0", False), ("suricata_ips", "0.1.0", False)],
-)
-def test_a_requested_deployment_waits_if_the_list_can_help(nf_type, agent_version, waits):
-    deployment_request(chain=chain_on_new_server(nf_type, agent_version), is_deployed=True, actor=None)
+@pytest.mark.parametrize(("nf_type", "waits"), [("suricata_ips", True), ("monitor", False)])
+def test_a_requested_deployment_waits_if_the_list_can_help(nf_type, waits):
+    deployment_request(chain=chain_on_new_server(nf_type), is_deployed=True, actor=None)
     devices_answer()
     requests_advance()
     assert Job.objects.exists() != waits

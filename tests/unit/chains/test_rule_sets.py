@@ -166,13 +166,6 @@ def test_names_are_checked_and_used_rule_sets_stay(sites, admin):
         chain_make("typo", nfs=[{"name": "ips", "type": "suricata_ips", "params": {"rule_sets": ["opn"]}}])
     page = f"/chains/suricata/rule-sets/{RuleSet.objects.get().pk}/"
     assert "is used by edge-box-1" in admin.post(page, {"delete": ""}).text
-    Device.objects.update(agent_version="0.7.0")
-    assert "do not reach box-1" in admin.get("/chains/suricata/rule-sets/").text
-    override_save(row=SignatureOverride(), fields={"sid": 1, "action": "drop"}, actor=None)
-    marked_reconcile()
-    assert DesiredState.objects.filter(
-        problem__contains="update the agent of box-1 to use rule_sets"
-    ).exists()
 
 
 def test_only_servers_and_administrators_download_the_rules(sites):

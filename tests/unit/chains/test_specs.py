@@ -16,9 +16,7 @@ from apps.chains.mapping import definition_of, planned_routes
 from apps.chains.services import deployments
 from apps.chains.services.chains import chain_update
 from apps.chains.services.traces import trace_end, trace_want
-from apps.chains.specs import classifier_spec, server_spec
-from nfvportal import __version__
-from nfvportal.common.errors import InvalidInputError
+from apps.chains.specs import server_spec
 from nfvportal.portal.inventory.desired import spec_summary
 from nfvportal.portal.inventory.models import Device
 from tests.support.chains import chain_make, deployed, plan_of, runnable
@@ -127,19 +125,14 @@ def test_devices_stay_awake_as_the_applied_plan_says(fabric: Devices) -> None:
 
 
 @pytest.mark.django_db
-def test_a_chain_that_replies_needs_current_agents(fabric: Devices) -> None:
+def test_the_paths_of_a_chain_that_replies_say_so(fabric: Devices) -> None:
     chain = runnable(types=("monitor", "firewall"))
     definition = definition_of(chain)
     definition["nfs"][1]["params"] = {"rules": [{"action": "reject", "dst_port": 23}]}
     deployed(chain)
     assert [path.may_reply for path in parse_classifier_spec(classifier()).paths] == [False, False]
-    Device.objects.update(agent_version=__version__)
-    row = deployed(chain_update(name=chain.name, definition=definition, actor=None))
+    deployed(chain_update(name=chain.name, definition=definition, actor=None))
     assert [path.may_reply for path in parse_classifier_spec(classifier()).paths] == [True, True]
-    Device.objects.update(agent_version="0.9.0")
-    for name, spec_of in (("dc-classifier", classifier_spec), (row.servers[0], server_spec)):
-        with pytest.raises(InvalidInputError, match=f"update the agent of {name}: the NF firewall replies"):
-            spec_of(Device.objects.get(name=name))
 
 
 def test_both_directions_puts_an_nf_on_the_return_path(fabric):
@@ -150,16 +143,3 @@ def test_both_directions_puts_an_nf_on_the_return_path(fabric):
     assert (count.return_path, limit.return_path) == (0, return_number(row.chain.path))
     assert limit.params == {"rate_bps": 10**7}, "older agents would reject it"
     assert len({nf.key for nf in by_direction([limit])}) == 2
-
-
-def test_an_older_agent_gets_no_parameter_that_it_rejects(fabric):
-    server = fabric["dc-server-1"]
-    for name, blocks_quic in (("off", False), ("on", True)):
-        nf = {"name": "urls", "type": "url_filter", "params": {"blocks_quic": blocks_quic}}
-        match = {"src": f"10.{blocks_quic:d}.0.0/16"}
-        deployed(chain_make(name, nfs=[{**nf, "pinned_server": server.name}], match=match))
-        server.agent_version = "0.10.0"
-        if not blocks_quic:
-            assert server_spec(server)["nfs"][0]["params"] == {}
-    with pytest.raises(InvalidInputError, match="update the agent of dc-server-1 to use blocks_quic"):
-        server_spec(server)

@@ -1,16 +1,15 @@
-"""A managed chain runs after the site's chain, unless it asks to skip it or the agent is too old."""
+"""A managed chain runs after the site's chain, unless it asks to skip it."""
 
 import pytest
 
 from apps.chains.formats.device_spec import parse_classifier_spec
 from apps.chains.models import Chain
 from apps.chains.selectors import overlaps_of
-from apps.chains.services.alarms import stacking_check
 from apps.chains.tasks import reconcile
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.interfaces.contract import StateConflictError
 from nfvportal.portal.inventory.desired_states import marked_reconcile
-from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.inventory.models import DesiredState
 from nfvportal.portal.jobs.models import Job
 from tests.support.chains import deployed, runnable
 from tests.support.interfaces import query
@@ -79,21 +78,6 @@ def test_a_chain_cannot_skip_a_site_chain_that_outranks_it(box):
     assert places(skips_site_chain=True)[0]["resource"] == "match"
     with pytest.raises(StateConflictError, match="cannot skip"):
         ensure(functions=FIREWALL, skips_site_chain=True)
-    Device.objects.update(agent_version="0.8.2")
-    assert places()[0]["reason"].endswith("Update the agent of box to run both chains.")
-
-
-def test_an_old_agent_bypasses_the_sites_chain_until_it_is_updated(box, admin_client):
-    Device.objects.update(agent_version="0.8.2")
-    deployed(runnable("site", ("firewall",)))
-    until = "until the agent of box is updated"
-    assert places()[0]["warnings"] == [f"This traffic will bypass chain site {until}."]
-    managed_live()
-    assert relation() == ([], ["site"])
-    assert alarms() == {"chains.site_chain_bypassed": f"Its traffic bypasses chain site {until}."}
-    assert until in admin_client.get("/chains/c1/").text
-    Device.objects.update(agent_version="0.9.0")
-    assert (relation(), alarms()) == ((["site"], []), {})
 
 
 def test_queries_do_not_grow_with_the_chains(box, django_assert_num_queries):
@@ -102,5 +86,3 @@ def test_queries_do_not_grow_with_the_chains(box, django_assert_num_queries):
         managed_live(port)
     with django_assert_num_queries(6):
         query("chains.status")
-    with django_assert_num_queries(4):
-        stacking_check()

@@ -110,15 +110,13 @@ def test_a_separate_server_returns_packets_to_the_active_machine():
 
 
 @pytest.mark.parametrize(
-    ("version", "on_failure", "effect"),
+    ("on_failure", "effect"),
     [
-        ("0.11.0", "closed", "block the traffic of lan0"),
-        ("0.11.0", "open", "forward the traffic of lan0 unfiltered, because"),
-        ("0.10.0", "closed", "forward the traffic of lan0 unfiltered: its agent is too old"),
+        ("closed", "block the traffic of lan0"),
+        ("open", "forward the traffic of lan0 unfiltered, because"),
     ],
 )
-def test_an_alarm_says_what_a_takeover_would_do(live, version, on_failure, effect):
-    change("gw2", agent_version=version)
+def test_an_alarm_says_what_a_takeover_would_do(live, on_failure, effect):
     change_point(on_failure=on_failure)
     devices_answer()
     DesiredState.objects.filter(device__name="gw2").update(applied_ok=False, applied_error="no numba")
@@ -163,8 +161,6 @@ def test_networks_are_inspected_unless_left_out_and_pages_name_the_others(live):
     save(guests, name="visitors")
     assert inspected() == ["lan0.20", "lan0.30"]
     assert "Networks that skip the chains" not in client.get(device("gw").site.get_absolute_url()).text
-    change("gw", agent_version="0.10.0")
-    assert "to inspect several networks" in device("gw").desired_states.get(role=CLASSIFIER).problem
 
 
 @pytest.mark.parametrize("name", ['lan" drop', "fabric", "wan0", "lan0", 7])

@@ -11,10 +11,8 @@ from apps.chains.services.attachments import attachment_save
 from apps.chains.services.calibration import constants_now
 from apps.chains.services.chains import chain_create
 from apps.chains.services.telemetry import classifier_samples_ingest
-from apps.chains.specs import server_spec
-from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import DesiredState, Device
+from nfvportal.portal.inventory.models import DesiredState
 from tests.support.chains import (
     PARAMS,
     agent_event,
@@ -102,13 +100,6 @@ def test_other_chains_have_no_steered_form_and_say_why(box, types, params, obsta
     assert (there.steered, there.obstacle) == (None, obstacle)
     classifier_samples_ingest(columns=classifier_columns(row, kernel_problem=[obstacle or None]))
     assert LatencySample.objects.get().counters.get("kernel_problem", "") == obstacle
-
-
-def test_an_older_agent_gets_no_bypass_list(box):
-    deployed(chain_of("nginx_cache", nginx_cache={"bypass": ["192.0.2.0/24"]}))
-    Device.objects.update(agent_version="0.11.0")
-    with pytest.raises(InvalidInputError, match="update the agent of box to use bypass"):
-        server_spec(Device.objects.get(pk=box.pk))
 
 
 def test_each_path_is_planned_with_its_own_costs(box):

@@ -10,8 +10,10 @@ from django.utils import timezone
 from apps.cluster.models import Cluster, Deployment, DeploymentClient, DeploymentMember, MemberReport
 from apps.cluster.selectors import cluster_line, cluster_list
 from apps.cluster.services.readings import clusters_read
+from apps.cluster.services.rotation import rotation_start
 from apps.cluster.services.server_reports import server_reports_store
 from apps.cluster.specs.deployments import connection_of
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.config.services import config_export
@@ -66,6 +68,16 @@ def test_bad_input_names_its_cause(shared, admin):
         send(admin, "post", "deployments/", {"name": "new", "members": members(*NAMES)}).json()["port"]
         == 2381
     )
+
+
+def test_members_and_credentials_stay_while_an_agent_is_held(shared, admin):
+    for name in NAMES:
+        report(shared, name)
+    Device.objects.filter(name="m2").update(agent_version="0.12.0")
+    replaced = send(admin, "post", f"deployments/{shared.pk}/replace/", {"member": "m3", "device": "m4"})
+    assert "update the agent of m2 first" in replaced.text
+    with pytest.raises(InvalidInputError, match="update the agent of m2 first"):
+        rotation_start(deployment=shared, actor=None)
 
 
 def test_a_replacement_must_keep_a_quorum(shared, admin):

@@ -7,7 +7,6 @@ from apps.slices.api.serializers import SliceSerializer
 from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_save
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.inventory.models import Device
 from tests.support.chains import deployed, runnable
 from tests.unit.slices.form import submit
 from tests.unit.slices.network import MONITOR, create
@@ -40,9 +39,7 @@ def test_skipping_is_an_explicit_setting(built, admin_client):
         slice_save(row, {"functions": []}, None)
 
 
-def test_the_page_follows_the_agents_version(built, admin_client):
+def test_the_page_ignores_a_stored_warning_about_a_bypass(built, admin_client):
     built.plan["warnings"] = ["This traffic will bypass chain site."]  # as earlier releases stored it
     built.save()
     assert "bypass" not in admin_client.get("/slices/s1/").text
-    Device.objects.filter(name="box").update(agent_version="0.8.0")
-    assert f"{LINK} until the agent of box is updated" in admin_client.get("/slices/s1/").text

@@ -15,7 +15,7 @@ from apps.wan.models.lan import LanSettings, ZonePolicy
 from apps.wan.tasks import prune_hosts
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.models import Site
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
 from tests.unit.wan.shop_lan import MAC, add, change, device, lan_of, page_of, samples
@@ -91,7 +91,7 @@ def test_the_page_has_what_is_known_of_a_host(admin, host):
     )
 
 
-def test_block_denies_the_mac_address_and_on_an_older_agent_all_ip_addresses(admin, host):
+def test_block_denies_the_mac_address(admin, host):
     for age_s, address in ((60, "10.11.1.200"), (0, "10.11.9.107")):  # a former lease, and a static address
         samples(host_mac=MAC, host_address=address, seen_at_s=time.time() - age_s)
     preview = FormPage(admin, f"{host.get_absolute_url()}block/")
@@ -101,15 +101,6 @@ def test_block_denies_the_mac_address_and_on_an_older_agent_all_ip_addresses(adm
     assert not ZonePolicy.objects.exists(), "other sites may share a policy"
     assert b">blocked<" in admin.get(host.get_absolute_url()).content
 
-    Device.objects.update(agent_version="0.11.0")
-    assert b">blocked<" not in admin.get(host.get_absolute_url()).content
-    FormPage(admin, f"{host.get_absolute_url()}block/").confirm()
-    assert {rule.text for rule in lan_of().rules} == {
-        f"deny {each} to any" for each in ("10.11.1.107/32", "10.11.9.107/32", "fd00::107/128")
-    }
-    assert b">blocked<" in admin.get(host.get_absolute_url()).content
-
-    Device.objects.update(agent_version="0.12.0")
     assert b">Unblock<" in admin.get(host.get_absolute_url()).content
     FormPage(admin, f"{host.get_absolute_url()}unblock/").confirm()
     assert (lan_of().blocked_hosts, lan_of().rules) == ((), ())

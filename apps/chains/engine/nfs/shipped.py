@@ -1,15 +1,7 @@
 """All NF types that come with the product: the catalogue, and the shipped program manifests."""
 
-from typing import Final
-
 from apps.chains.engine.catalogue import CATALOGUE, NfType
 from apps.chains.engine.programs.library import shipped_manifests
-
-# What an agent runs that is too old to report its types.
-LEGACY_TYPES: Final = frozenset({
-    "dpi", "firewall", "header_enrichment", "ids", "ips", "load_balancer", "monitor", "nat", "nftables", "ngrep",
-    "rate_limiter", "url_filter", "vpn", "waiter",
-})  # fmt: skip
 
 
 def shipped_types() -> dict[str, NfType]:

@@ -79,18 +79,15 @@ def long_frame_fields(nfs: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def bulk_to_json(
-    table: OperatorTable, nfs: Sequence[Mapping[str, Any]], *, offloads_flows: bool, is_current: bool = True
+    table: OperatorTable, nfs: Sequence[Mapping[str, Any]], *, offloads_flows: bool
 ) -> dict[str, Any]:
     """Return the fields of a path's spec; ``nfs`` are those of the whole chain.
 
     A classifier uses ``takes_pieces`` and ``offloads_released`` only if all servers of the path know pieces and probes.
-    ``is_current``: whether they also reassemble pieces.
     """
     met = [nfs[operator.nf_index] for operator in table.operators if operator.nf_index is not None]
     others = [nf for nf in met if not is_offloadable(nf)]
     fields: dict[str, Any] = {**long_frame_fields(met), "is_offloadable": offloads_flows and not others}
-    if not is_current and any(nf.get("reassembly") for nf in met):
-        fields.pop("takes_pieces", None)
     if offloads_flows and all(releases_flows(nf["params"]) and not nf.get("port") for nf in others):
         fields |= {
             "offloads_released": bool(others),

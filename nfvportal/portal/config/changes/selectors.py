@@ -12,13 +12,14 @@ from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import AnyUser, sites_of, within_sites
 from nfvportal.portal.config.changes.diffs import Diff, Differ
 from nfvportal.portal.config.models import ChangeRecord, ChangeSet
-from nfvportal.portal.inventory.answers import answers_of
+from nfvportal.portal.inventory.answers import AnswerWord, answers_of
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, DeviceStatus, Site
 
 # Worst first, with their badges.
 STATES: Final = {
     "rolled back": "down",
     "failed": "down",
+    "held": "warning",
     "incomplete": "degraded",
     "offline": "unknown",
     "applying": "running",
@@ -146,9 +147,8 @@ def pending_devices(rows: Sequence[ChangeSet], user: AnyUser | None = None) -> d
     ]
     for answer in answers_of(set(ids.values()) - marked):
         if not answer.is_converged and (pk := ids.get(answer.device)):
-            state = "rolled back" if answer.is_rolled_back else answer.apply_state
-            at = None if state == "incomplete" else changed_at.get((pk, answer.role))
-            behind.append((Pending(pk, answer.device, state, answer.reason), at))
+            at = None if answer.word == AnswerWord.INCOMPLETE else changed_at.get((pk, answer.role))
+            behind.append((Pending(pk, answer.device, answer.label, answer.reason), at))
     found, configured = {}, {pk for pk, _ in changed_at} | {each.device_id for each, _ in behind}
     for row in rows:
         own = set() if row.is_applied else set(row.device_ids)

@@ -125,7 +125,6 @@ class GoOnline:
     version: str
     boot_id: str
     capabilities: dict[str, Any]
-    protocol: int
     agent_name: str
     held: tuple[str, ...] = ()
 
@@ -261,7 +260,6 @@ class Session:
         self._state = SessionState.GREETING
         self._heard_at_s = now_s
         self._seen_at_s = now_s
-        self._protocol = wire.PROTOCOL
         self._has_summaries = False
         self._large_specs: dict[str, dict[str, Any]] = {}  # by role, as sent last
         self._undoing: set[str] = set()
@@ -324,23 +322,11 @@ class Session:
         return (Send({"type": ack, "id": frame_id}),)
 
     def desired(self, states: Sequence[tuple[str, int, dict[str, Any] | None]]) -> tuple[Action, ...]:
-        """Send desired states, each ``(role, revision, spec)``; without a spec the role is withdrawn.
-
-        What an agent of protocol 1 cannot take is answered in its place, so that its device's page says why.
-        """
+        """Send desired states, each ``(role, revision, spec)``; without a spec the role is withdrawn."""
         if self._state != SessionState.OPEN:
             return ()
-        actions: list[Action] = []
-        for role, revision, spec in states:
-            frames = list(split_frame(self._desired_frame(role, revision, spec)))
-            if self._protocol == 1 and (spec is None or len(frames) > 1):
-                what = "withdraw a role" if spec is None else "receive a desired state of more than one frame"
-                error = f"this agent is too old to {what}: update it"
-                answer = {"type": "applied", "role": role, "revision": revision, "ok": False, "error": error}
-                actions.append(StoreApplied(answer))
-            else:
-                actions.extend(Send(frame) for frame in frames)
-        return tuple(actions)
+        frames = [self._desired_frame(role, revision, spec) for role, revision, spec in states]
+        return tuple(Send(part) for frame in frames for part in split_frame(frame))
 
     def _desired_frame(self, role: str, revision: int, spec: dict[str, Any] | None) -> Frame:
         before = self._large_specs.pop(role, None)
@@ -400,14 +386,12 @@ class Session:
         assert self._identity is not None
         if frame["type"] != "hello":
             return self._refuse("malformed", f"the first frame must be hello, not {frame['type']}")
-        if frame["protocol"] not in wire.PROTOCOLS:
-            versions = " and ".join(map(str, wire.PROTOCOLS))
-            return self._refuse("bad_version", f"this portal supports protocol versions {versions}")
+        if frame["protocol"] != wire.PROTOCOL:
+            return self._refuse("bad_version", f"this portal supports protocol version {wire.PROTOCOL}")
         if frame["device"] not in (self._identity.device, self._identity.agent_name):
             return self._refuse("unknown_device", "the token belongs to a device with another name")
         self._state = SessionState.OPEN
         self._seen_at_s = now_s
-        self._protocol = frame["protocol"]
         self._has_summaries = frame["capabilities"].get(wire.SUMMARIES) is True
         features = {wire.SUMMARIES: True, "spread_s": self._spread_s} if self._has_summaries else {}
         welcome = Send({"type": "welcome", "heartbeat_s": HEARTBEAT_S, **features})
@@ -419,7 +403,6 @@ class Session:
             frame["version"],
             frame["boot_id"],
             frame["capabilities"],
-            frame["protocol"],
             frame["device"],
             tuple(frame.get("held", ())),
         )

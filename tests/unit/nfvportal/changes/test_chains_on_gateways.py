@@ -87,9 +87,7 @@ def test_an_exclusive_port_takes_no_network_or_uplink(gateway, first):
         assert "eth9 on shop-gw belongs to" in rejected(second)
 
 
-@pytest.mark.parametrize("version", ["0.11.0", "0.12.0"])
-def test_a_stored_bridge_runs_as_routed_with_an_alarm(attached, version):
-    Device.objects.update(agent_version=version)
+def test_a_stored_bridge_runs_as_routed_with_an_alarm(attached):
     AttachmentPoint.objects.update(mode="transparent")
     apply({"wan.networks": [LAN | {"lease_minutes": 5}]})
     assert (classifier()["mode"], lasting_alarms()) == ("routed", ["chains.runs_routed"])
@@ -103,13 +101,6 @@ def test_an_earlier_releases_file_with_a_bridge_loads_as_routed(gateway):
         outcome = config_apply(file, actor="ci")
         assert "shop-gw is routed, not transparent: lan0 carries the network lan" in outcome.warnings[0]
         assert (len(outcome.changes), AttachmentPoint.objects.get().mode) == (change_count, "routed")
-
-
-def test_an_older_agent_with_a_chain_has_an_alarm_until_its_update(attached):
-    deployed(runnable("edge", ("firewall",), attachment=GATEWAY))
-    for version, alarms in (("0.11.0", ["chains.agent_bypasses"]), ("0.12.0", [])):
-        Device.objects.update(agent_version=version)
-        assert lasting_alarms() == alarms
 
 
 def test_a_plan_and_an_alarm_name_the_denied_hosts_that_a_nat_hides(attached):

@@ -191,7 +191,7 @@ class Agent:
     def connect(self, device: Device) -> None:
         """Say hello, and forget nothing."""
         self.known = {}
-        hello = GoOnline("1", "boot", {}, 2, device.name, tuple(sorted(self.held)))
+        hello = GoOnline("1", "boot", {}, device.name, tuple(sorted(self.held)))
         devices_online([(device.pk, "s", hello)])
 
     def listen(self, device: Device) -> None:
@@ -263,7 +263,7 @@ def test_a_restarted_agent_has_applied_nothing_until_it_says_so(boot_id, word):
     agent.connect(device)
     marked_reconcile()
     agent.listen(device)
-    devices_online([(device.pk, "t", GoOnline("1", boot_id, {}, 2, device.name, ("test.one",)))])
+    devices_online([(device.pk, "t", GoOnline("1", boot_id, {}, device.name, ("test.one",)))])
     marked_reconcile()
     assert [each.word for each in answers_of([device.pk])] == [word]
     Agent().listen(device)

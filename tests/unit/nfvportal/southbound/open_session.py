@@ -6,7 +6,7 @@ from nfvportal.portal.fleet.southbound.session import Identity, Session, Session
 
 GW_A = Identity("gw-a", frozenset({"wan.gateway"}))
 HELLO = {
-    "type": "hello", "protocol": 1, "device": "gw-a", "version": "0.1.0", "roles": ["wan.gateway"],
+    "type": "hello", "protocol": 2, "device": "gw-a", "version": "0.1.0", "roles": ["wan.gateway"],
     "capabilities": {"mptcp": True}, "boot_id": "b1",
 }  # fmt: skip
 

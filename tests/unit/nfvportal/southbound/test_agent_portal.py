@@ -41,7 +41,7 @@ from tests.unit.nfvportal.southbound.served_agent import token as token
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HELLO = {
-    "type": "hello", "protocol": 1, "device": "gw-a", "version": __version__, "roles": ["test.echo"],
+    "type": "hello", "protocol": 2, "device": "gw-a", "version": __version__, "roles": ["test.echo"],
     "capabilities": {}, "boot_id": "b1",
 }  # fmt: skip
 

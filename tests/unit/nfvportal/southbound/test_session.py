@@ -50,7 +50,7 @@ def _code(actions: tuple[Any, ...]) -> str:
 def test_hello_of_the_tokens_device_opens() -> None:
     session = Session(GW_A, 0.0)
     online, welcome, load = session.received(json.dumps(HELLO), 0.1)
-    assert online == GoOnline("0.1.0", "b1", {"mptcp": True}, 1, "gw-a")
+    assert online == GoOnline("0.1.0", "b1", {"mptcp": True}, "gw-a")
     assert welcome == Send({"type": "welcome", "heartbeat_s": HEARTBEAT_S})
     assert load == LoadDesired()
     assert session.desired([("wan.gateway", 3, {"a": 1})]) == (
@@ -92,6 +92,7 @@ def test_wrong_token_is_refused_before_anything_is_read() -> None:
 @pytest.mark.parametrize(
     ("text", "code"),
     [
+        (json.dumps({**HELLO, "protocol": 1}), "bad_version"),
         (json.dumps({**HELLO, "protocol": 9}), "bad_version"),
         (json.dumps({**HELLO, "device": "gw-b"}), "unknown_device"),
         (json.dumps(EVENT), "malformed"),
@@ -234,11 +235,10 @@ def test_brake_is_bounded() -> None:
     assert len(brake._told) == MAX_SOURCES
 
 
-def _session(protocol: int, identity: Identity = GW_A) -> Session:
-    """Return an open session of an agent of that protocol."""
+def _session(identity: Identity = GW_A) -> Session:
+    """Return an open session."""
     session = Session(identity, 0.0)
-    more = {"held": ["wan.gateway"], "at_s": 7.0} if protocol == 2 else {}
-    assert session.received(json.dumps({**HELLO, "protocol": protocol, **more}), 0.0)
+    assert session.received(json.dumps({**HELLO, "held": ["wan.gateway"], "at_s": 7.0}), 0.0)
     assert session.state == "open"
     return session
 
@@ -248,19 +248,19 @@ def test_newer_agents_say_what_they_hold_and_what_time_it_is() -> None:
     hello = {**HELLO, "protocol": 2, "held": ["wan.gateway"], "at_s": 7.0}
     clock, online, *_ = session.received(json.dumps(hello), 0.0)
     assert clock == ClockSeen(7.0)
-    assert online == GoOnline("0.1.0", "b1", {"mptcp": True}, 2, "gw-a", ("wan.gateway",))
+    assert online == GoOnline("0.1.0", "b1", {"mptcp": True}, "gw-a", ("wan.gateway",))
 
 
 def test_a_renamed_device_keeps_its_agent() -> None:
     renamed = Identity("gw-new", GW_A.roles, agent_name="gw-a")
-    assert _session(2, renamed).state == "open"
+    assert _session(renamed).state == "open"
 
 
 def test_withdrawals_and_specs_beyond_a_frame() -> None:
     large = {"text": 'ü"\\' * 100_000}
     states = [("wan.gateway", 3, large), ("wan.host", 4, None)]
     joiner, frames = PartsJoiner(), []
-    for action in _session(2).desired(states):
+    for action in _session().desired(states):
         assert isinstance(action, Send)
         frame = wire.decode(wire.encode(action.frame), wire.FROM_PORTAL)
         whole = joiner.add(frame) if frame["type"] == "desired_part" else frame
@@ -269,10 +269,6 @@ def test_withdrawals_and_specs_beyond_a_frame() -> None:
         {"type": "desired", "role": "wan.gateway", "revision": 3, "spec": large},
         {"type": "desired", "role": "wan.host", "revision": 4, "spec": None},
     ]
-    # An agent of before can take neither: its page says so.
-    for action in _session(1).desired(states):
-        assert isinstance(action, StoreApplied)
-        assert (action.frame["ok"], "update it" in action.frame["error"]) == (False, True)
 
 
 def test_parts_that_do_not_follow_each_other_are_refused() -> None:

@@ -71,7 +71,7 @@ def test_a_site_that_gets_worse_stops_the_later_stages(update, harm, error):
 def test_an_alarm_that_asks_for_the_update_does_not_stop_it(update):
     def effect(pk):
         fields = {"lasts": True, "opened_at": timezone.now(), "device_id": pk}
-        Alarm.objects.create(kind="chains.agent_bypasses", key=f"device:{pk}", **fields)
+        Alarm.objects.create(kind="inventory.agent_held", key=f"device:{pk}", **fields)
 
     for name in "ab":
         gateway(name)
