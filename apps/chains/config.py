@@ -30,7 +30,7 @@ from apps.chains.seeds import builtin_types
 from apps.chains.selectors.appliances import deployments_using
 from apps.chains.services.appliances import appliance_delete, appliance_save, default_type_fields
 from apps.chains.services.attachments import attachment_delete, attachment_needs, attachment_save
-from apps.chains.services.chains import chain_create, chain_delete, chain_update
+from apps.chains.services.chains import chain_create, chain_delete, chain_update, definition_completed
 from apps.chains.services.deployment_requests import (
     are_devices_connected,
     awaits_types,
@@ -333,6 +333,8 @@ class Chains(Section):
 
     def expand(self, row: Chain | None, data: Data) -> Data:
         """Read ``deployed``, and warn if the document matches a chain that is not live yet."""
+        if isinstance(data.get("nfs"), list):
+            data = {**data, "nfs": [self._with_actions(data.get("name"), nf) for nf in data["nfs"]]}
         if "deployed" not in data:
             return data
         data = {**data, "deployed": parse_flag("deployed", data["deployed"])}
@@ -344,7 +346,8 @@ class Chains(Section):
         """Return the complete definition, and ``deployed`` if the document gives it."""
         fields: dict[str, Any] = {**(definition_of(row) if row else {}), **data}
         is_deployed = fields.pop("deployed", None)
-        return definition_parse(fields), is_deployed
+        stored = definition_of(row)["nfs"] if row else ()
+        return definition_completed(definition_parse(fields), stored), is_deployed
 
     def save(self, row: Chain | None, fields: tuple[Definition, bool | None]) -> Chain:
         """Save a new version. Deployment starts after the commit."""
@@ -417,6 +420,21 @@ class Chains(Section):
                 for chain in _chains_left(each.key[0], old, each.after.get("name", "")):
                     yield f"The chain {chain} matches the network {old}, which no longer exists."
 
+    def _with_actions(self, chain: object, nf: Any) -> Any:
+        """Return a firewall as a release up to 0.12 exported it, with the action that its rules implied.
+
+        Only such an export has ``is_state_advisory`` without ``is_mptcp_aware``.
+        """
+        is_old = isinstance(nf, dict) and "is_state_advisory" in nf and "is_mptcp_aware" not in nf
+        if not is_old or (params := _with_allow_implied(nf.get("params"))) == nf.get("params"):
+            return nf
+        if not NfType.objects.filter(slug=str(nf.get("type")), implementation="firewall").exists():
+            return nf
+        self.warnings.append(
+            f"{chain}: the rules of {nf.get('name')} without an action allow; add it to the file"
+        )
+        return {**nf, "params": params}
+
     def _warn_unless_live(self, chain: Chain) -> None:
         if deployment_state(chain) is None:
             self.warnings.append(
@@ -432,6 +450,16 @@ class Chains(Section):
     def page_of(self, row: Chain) -> str:
         """Return its editor."""
         return f"/chains/{row.name}/"
+
+
+def _with_allow_implied(params: Any) -> Any:
+    rules = params.get("rules") if isinstance(params, dict) else None
+    if not isinstance(rules, list):
+        return params
+    return {
+        **params,
+        "rules": [{"action": "allow", **one} if isinstance(one, dict) else one for one in rules],
+    }
 
 
 def _chains_left(gateway: str, old: str, new: str) -> list[str]:

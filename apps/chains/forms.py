@@ -10,7 +10,13 @@ from django.urls import reverse
 from apps.chains.coverage import mode_of
 from apps.chains.models import AttachmentMode, AttachmentPoint, FailurePolicy
 from apps.chains.services import rollouts
-from apps.chains.services.attachments import EDITABLE, attachment_needs, attachment_save, roles_remove
+from apps.chains.services.attachments import (
+    EDITABLE,
+    attachment_needs,
+    attachment_save,
+    default_lan_interface,
+    roles_remove,
+)
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.portal.inventory.guided_form import (
     Added,
@@ -110,13 +116,13 @@ class AttachmentForm(GuidedForm):
     offloads_flows = forms.BooleanField(
         label="Flow offload",
         required=False,
-        initial=True,
+        initial=AttachmentPoint._meta.get_field("offloads_flows").default,
         help_text=AttachmentPoint._meta.get_field("offloads_flows").help_text,
     )
     covers_all_networks = forms.BooleanField(
         label="Inspect all networks",
         required=False,
-        initial=True,
+        initial=AttachmentPoint._meta.get_field("covers_all_networks").default,
         help_text=AttachmentPoint._meta.get_field("covers_all_networks").help_text,
     )
     skipped_networks = ListField(
@@ -168,13 +174,7 @@ class AttachmentForm(GuidedForm):
         if self.initial.get("runs_functions") and not is_local:
             roles_remove(device=device, roles=[SERVER_ROLE], actor=actor)
         fields = {name: data[name] for name in EDITABLE}
-        if (
-            data["mode"] != AttachmentMode.TRANSPARENT
-            and not device.interfaces.filter(name="ingress").exists()
-        ):
-            fields["lan_interface"] = data["lan_interface"] or min(
-                routed_networks(device).values(), default=""
-            )
+        fields["lan_interface"] = data["lan_interface"] or default_lan_interface(device, data["mode"])
         ports = {name: fields[name] for name in ("lan_interface", "wan_interface")}
         fields["mode"] = data["mode"] or mode_of(AttachmentPoint(device_id=device.pk, **ports))
         defaults = (
@@ -182,7 +182,7 @@ class AttachmentForm(GuidedForm):
             if fields["mode"] == AttachmentMode.ROUTED
             else AttachmentPoint()
         )
-        for name in ("lan_interface", "wan_interface", "on_failure"):
+        for name in ("wan_interface", "on_failure"):
             fields[name] = fields[name] or getattr(defaults, name)
         attachment_save(point=attachment_of(device), fields=fields, actor=actor)
         notes = [] if is_local else [_FABRIC.format("chain servers")]

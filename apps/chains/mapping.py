@@ -54,7 +54,13 @@ def known_type_of(row: NfType) -> KnownType:
     )
     if row.implementation in IMPLEMENTATIONS:
         profile, attachment = as_planned(row.implementation, profile)
-    return KnownType(profile, service_from_json("service", row.service), row.implementation, attachment)
+    service = service_from_json("service", row.service)
+    return KnownType(profile, service, row.implementation, attachment, row.declared.get("parameters"))
+
+
+def known_types(rows: Iterable[NfType]) -> dict[str, KnownType]:
+    """Return catalogue rows by slug, as the engine needs them."""
+    return {row.slug: known_type_of(row) for row in rows}
 
 
 def appliance_spec(row: Appliance) -> ApplianceSpec:
@@ -86,7 +92,7 @@ def engine_chain(definition: Mapping[str, object], types: Iterable[NfType]) -> E
     Raises:
         InvalidInputError: a type is not in the catalogue.
     """
-    return chain_of(cast(Definition, definition), {row.slug: known_type_of(row) for row in types})
+    return chain_of(cast(Definition, definition), known_types(types))
 
 
 def definition_of(row: Chain | ChainRevision) -> Definition:

@@ -149,7 +149,9 @@ def demo_setup() -> bool:
 
 def _chain_seed(name: str, title: str, nfs: Functions, settings: Mapping[str, Any]) -> None:
     if seed_once(f"chains.chain:{name}") and not Chain.objects.filter(name=name).exists():
-        rows = [{"name": nf, "type": type_, "params": params} for nf, type_, params in nfs]
+        # The demo's generator sends no MPTCP, and reassembly would blur what parallelism gains.
+        options = {"is_mptcp_aware": False} if name in (*LIVE_CHAINS, SURICATAS) else {}
+        rows = [{"name": nf, "type": type_, "params": params, **options} for nf, type_, params in nfs]
         body = {"name": name, "title": title, "nfs": rows, **settings}
         chain_create(definition=definition_parse(body), actor=None, note="sample")
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from copy import deepcopy
+from typing import Any
 
 from django.db.models import QuerySet
 
@@ -46,9 +48,28 @@ class Slices(Section):
         self.warnings += [f"{saved}: {text}" for text in request_warnings(saved.request)]
         return saved
 
+    def save_from_file(self, row: Slice | None, fields: Data) -> Slice:
+        """Write out the action that firewall rules implied in the exports of releases up to 0.12."""
+        fields = deepcopy(fields)
+        if rules := list(_rules_without_action(fields.get("functions"))):
+            self.warnings.append(
+                f"{fields.get('name', row)}: rules without an action allow; add it to the file"
+            )
+        for rule in rules:
+            rule["action"] = "allow"
+        return self.save(row, fields)
+
     def delete(self, row: Slice) -> None:
         """Delete a slice."""
         try:
             slice_delete(row, self.actor)
         except StateConflictError as error:
             raise InvalidInputError("", str(error)) from error
+
+
+def _rules_without_action(functions: Any) -> Iterator[Data]:
+    """Yield these rules of a document's firewalls, which have not been validated yet."""
+    for function in functions if isinstance(functions, list) else ():
+        match function:
+            case {"type": "firewall", "params": {"rules": list(rules)}}:
+                yield from (rule for rule in rules if isinstance(rule, dict) and "action" not in rule)

@@ -20,7 +20,6 @@ chains.chains:
     attachment: edge-box
     deployed: true
     rate_pps: 2000
-    match: {src: 10.1.0.0/24}
     nfs:
       - name: firewall
         type: firewall
@@ -29,4 +28,5 @@ chains.chains:
           rules:
             - {action: deny, proto: tcp, dst_port: 23}
             - {action: allow, src: 10.1.0.0/24}
+            - {action: allow, services: "udp:67,68", comment: DHCP}
       - {name: monitor, type: monitor}

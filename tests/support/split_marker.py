@@ -27,13 +27,13 @@ _SOL_MPTCP, _MPTCP_TCPINFO, _TCP_INFO_BYTES, _SEGMENTS_IN_AT, _BYTES_SENT_AT = 2
 class Transfer:
     """One connection with two subflows."""
 
-    def __init__(self, hosts):
+    def __init__(self, hosts, greeting=GREETING):
         self._client_network, self.received = hosts.client, b""
         with inside_network(hosts.client):
             steer(0)
-            self.client = connect(*hosts.listener.getsockname()[:2], hosts.sources[0])
+            self.client = connect(*hosts.listener.getsockname()[:2], hosts.sources[0], greeting)
         self.server = hosts.listener.accept()[0]
-        self.sent = GREETING
+        self.sent = greeting
         wait_until(
             lambda: self._tcp_info(_SEGMENTS_IN_AT, "I")[1] >= 2, "the join is acknowledged", every_s=0.002
         )

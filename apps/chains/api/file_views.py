@@ -21,7 +21,7 @@ from apps.chains.formats.chain_file import ChainFile, ChainFileError, chain_file
 from apps.chains.formats.export import CONTENT_TYPES, FORMATS, chain_export
 from apps.chains.mapping import definition_shown
 from apps.chains.services.analysis import pairs_analyse
-from apps.chains.services.chains import chain_create, definition_check
+from apps.chains.services.chains import chain_create, definition_check, definition_completed
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.web.rest.problems import CONTENT_TYPE, problem
 from nfvportal.portal.web.rest.strict import check_filters, choice_filter
@@ -56,7 +56,7 @@ class ChainFiles(GenericViewSet[Any]):
         try:
             definition_check(file.definition)
             if is_dry_run:
-                return Response(dict(file.definition))
+                return Response(dict(definition_completed(file.definition)))
             row = chain_create(definition=file.definition, actor=request.user, note="imported")
         except InvalidInputError as error:
             raise file.located(error) from error

@@ -10,7 +10,7 @@ from apps.chains.engine.profiles import Flag, StateScope
 from apps.chains.events import CHAIN_STATUSES, PACKET_FIELDS, PLAN_KINDS, SLO_STATES
 from apps.chains.formats.definition import REPLANS, definition_parse, servers_parse
 from apps.chains.formats.form_schema import form_schema
-from apps.chains.mapping import definition_shown
+from apps.chains.mapping import definition_shown, known_type_of
 from apps.chains.models import Chain, ChainRevision, Deployment, DeploymentStatus, NfType, Plan
 from apps.chains.selectors import (
     chain_data,
@@ -69,6 +69,10 @@ class NfTypeSerializer(serializers.Serializer[NfType]):
         allow_null=True,
         help_text="JSON Schema from which the editor builds the form for `params`, also of built-in types.",
     )
+    defaults = serializers.DictField(
+        read_only=True,
+        help_text="The `params` and `is_mptcp_aware` that a new NF gets unless it has its own.",
+    )
     queries = serializers.ListField(
         child=serializers.CharField(), read_only=True, help_text="Queries whose results its servers receive."
     )
@@ -89,8 +93,12 @@ class NfTypeSerializer(serializers.Serializer[NfType]):
     def to_representation(self, instance: NfType) -> dict[str, Any]:
         """Return plain data."""
         data = nf_type_data(instance)
-        drops = bool(instance.profile.get("drops"))
-        return {**data, "form_schema": form_schema(instance.implementation, data["parameters"], drops=drops)}
+        known = known_type_of(instance)
+        return {
+            **data,
+            "form_schema": form_schema(instance.implementation, data["parameters"]),
+            "defaults": {"params": known.default_params, "is_mptcp_aware": known.is_mptcp_aware},
+        }
 
 
 class NfTypeBodySerializer(NfTypeSerializer):
@@ -108,7 +116,9 @@ class NfSerializer(serializers.Serializer[Any]):
     service = ServiceSerializer(required=False)
     pinned_server = serializers.CharField(required=False)
     is_state_advisory = serializers.BooleanField(required=False)
-    is_mptcp_aware = serializers.BooleanField(required=False)
+    is_mptcp_aware = serializers.BooleanField(
+        required=False, help_text="default: on for a type that inspects streams, unless the chain is one-way"
+    )
 
 
 class MatchSerializer(serializers.Serializer[Any]):

@@ -16,6 +16,7 @@ _DEMAND = {
             "type": Field("string", "An NF type of the catalogue."),
             "name": Field("string", "Derived from the type if omitted.", is_optional=True),
             "params": Field("object", "Its settings, without secrets.", default={}),
+            "is_mptcp_aware": Field("boolean", "By default, if the type inspects streams.", is_optional=True),
         },
     ),
     "match": Field("object", "The traffic from client to server: src, dst, proto and dst_port.", default={}),

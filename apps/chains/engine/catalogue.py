@@ -129,7 +129,7 @@ _TYPES: Final = (
         "vpn",
         "VPN (insecure, for tests)",
         "Unfit for protecting real traffic: it scrambles payloads with a custom, unreviewed cipher and adds a header. "
-        "Not IPsec-compatible; no NF type decrypts.",
+        "Not IPsec-compatible; no NF type decrypts. Outside the lab, it can be planned but not deployed.",
         ActionProfile(
             reads=_IPS | _PAYLOAD | {Field.IP_ID},
             writes=_PAYLOAD,
@@ -302,6 +302,8 @@ class Hazard:
 
 # Implementations that do nothing for real traffic.
 FOR_TESTS: Final = frozenset({"vpn", "waiter"})
+# Outside the lab, these are models.
+LAB_ONLY: Final = frozenset({"vpn"})
 # By implementation, not by type: users can edit a type's texts, and give its implementation to a custom type.
 HAZARDS: Final = {
     "vpn": Hazard(

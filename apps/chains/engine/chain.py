@@ -4,7 +4,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from apps.chains.engine.profiles import ActionProfile
+from apps.chains.engine.profiles import ActionProfile, StateScope
 
 NFS_MAX = 32
 SERVERS_MAX = 128
@@ -59,6 +59,12 @@ class NfInstance:
     def is_passive(self) -> bool:
         """Whether packets wait only for the hand-over to it. They do wait for a reassembler."""
         return self.attachment == "passive" and not self.is_mptcp_aware
+
+    @property
+    def state_scope(self) -> StateScope:
+        """Which packets must meet one instance. All subflows of an MPTCP connection do, like one flow."""
+        is_per_connection = self.is_mptcp_aware and not self.profile.shared_state
+        return StateScope.FLOW if is_per_connection else self.profile.state
 
     def may_run_on(self, server: str) -> bool:
         """Whether its pin and the server's installed types allow it there."""

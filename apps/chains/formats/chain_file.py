@@ -11,6 +11,7 @@ from typing import Any, Final
 from apps.chains.engine.chain import CostConstants, ServiceTime
 from apps.chains.engine.nfs.shipped import shipped_attachment
 from apps.chains.formats.definition import (
+    CHAIN_DEFAULTS,
     Definition,
     KnownType,
     ServerJson,
@@ -126,18 +127,18 @@ def located(document: Document, error: InvalidInputError) -> ChainFileError:
 
 
 def chain_file_write(definition: Definition) -> str:
-    """Return a chain as YAML that ``chain_file_read`` takes; what has its default is left out."""
+    """Return a chain as YAML that ``chain_file_read`` takes; what has one default for all types is left out."""
     nfs = [
-        {name: value for name, value in nf.items() if value not in ("", False, {})}
+        {
+            name: value
+            for name, value in nf.items()
+            if name == "is_mptcp_aware" or value not in ("", False, {})
+        }
         for nf in definition["nfs"]
     ]
-    optional = {
-        "title": "", "match": {}, "packet_bytes": 724.0, "slo_p99_ms": None, "replan": "propose", "priority": 0,
-        "is_one_way": False, "keeps_awake": False, "instances": 1, "attachment": "", "copy_of": "", "fails_over": False,
-    }  # fmt: skip
     fields: dict[str, Any] = {"name": definition["name"]}
     for name, value in definition.items():
-        if name not in ("name", "nfs") and (name not in optional or value != optional[name]):
+        if name not in ("name", "nfs") and (name not in CHAIN_DEFAULTS or value != CHAIN_DEFAULTS[name]):
             fields[name] = value
     return write_document({**fields, "nfs": nfs})
 

@@ -5,15 +5,16 @@ Errors name the field as ``nfs[2].service.mean_us`` and say what is allowed.
 
 import json
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from difflib import get_close_matches
 from ipaddress import ip_network
-from typing import Any, Final, NotRequired, TypedDict
+from typing import Any, Final, NotRequired, TypedDict, cast
 
 from apps.chains.engine.appliances import BRIDGE, IMPLEMENTATIONS, PARAMETERS, SPREADS, TWO_SIDED
 from apps.chains.engine.chain import NFS_MAX, SERVERS_MAX, Chain, NfInstance, ServiceTime
+from apps.chains.engine.nfs.defaults import stored_defaults
 from apps.chains.engine.nfs.directions import with_directions
 from apps.chains.engine.nfs.foreign import FOREIGN, foreign_check
 from apps.chains.engine.nfs.registry import MAKERS, make_nf
@@ -21,7 +22,7 @@ from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.programs.library import shipped_manifests
-from apps.chains.engine.streams.profile import with_reassembly
+from apps.chains.engine.streams.profile import inspects_streams, with_reassembly
 from apps.chains.formats.named_params import firewall_check, without_networks
 from apps.chains.formats.user_values import (
     bit_rate_of,
@@ -41,6 +42,21 @@ PARAMS_MAX_BYTES: Final = 131_072
 PARAMS_MAX_DEPTH: Final = 8
 PORTS_MAX: Final = 16
 REPLANS: Final = ("off", "propose", "apply")
+# Of the optional fields of a chain, for every entry point.
+CHAIN_DEFAULTS: Final[Mapping[str, Any]] = {
+    "title": "",
+    "match": {},
+    "packet_bytes": 724.0,
+    "slo_p99_ms": None,
+    "replan": "propose",
+    "fails_over": True,
+    "priority": 0,
+    "is_one_way": False,
+    "keeps_awake": False,
+    "instances": 1,
+    "attachment": "",
+    "copy_of": "",
+}
 # Addresses of pages and of REST that stand where a chain's name does.
 NAMES_TAKEN: Final = frozenset({"new", "catalogue", "plans", "analyse", "what-if", "import", "placement"})
 NAME = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
@@ -58,7 +74,10 @@ class ServiceJson(TypedDict):
 
 
 class NfJson(TypedDict):
-    """One network function of a chain; without ``service`` it takes as long as its type."""
+    """One network function of a chain; without ``service`` it takes as long as its type.
+
+    A stored one has ``is_mptcp_aware``; see ``with_defaults``.
+    """
 
     name: str
     type: str
@@ -113,31 +132,30 @@ def definition_parse(data: object) -> Definition:
     Raises:
         InvalidInputError: naming the field and the limit; unknown fields too.
     """
-    fields = fields_of("", data, required=("name", "nfs", "rate_pps"), optional=(
-        "title", "match", "packet_bytes", "slo_p99_ms", "replan", "priority", "is_one_way", "keeps_awake",
-        "instances", "attachment", "copy_of", "fails_over"))  # fmt: skip
+    given = fields_of("", data, required=("name", "nfs", "rate_pps"), optional=tuple(CHAIN_DEFAULTS))
+    fields = {**CHAIN_DEFAULTS, **given}
     name = slug("name", fields["name"])
     if name in NAMES_TAKEN:
         raise InvalidInputError("name", f"must not be one of {', '.join(sorted(NAMES_TAKEN))}")
     nfs = list_of("nfs", fields["nfs"], 1, NFS_MAX, "network functions")
-    slo, attachment, origin = (fields.get(key) for key in ("slo_p99_ms", "attachment", "copy_of"))
-    match = _match(fields.get("match", {}))
+    slo, attachment, origin = (fields[key] for key in ("slo_p99_ms", "attachment", "copy_of"))
+    match = _match(fields["match"])
     if "networks" in match and not attachment:
         raise InvalidInputError("attachment", "is required to match networks by name")
     return {
         "name": name,
-        "title": text_of("title", fields.get("title", ""), 200),
+        "title": text_of("title", fields["title"], 200),
         "nfs": _unique_names("nfs", [_nf(f"nfs[{index}]", nf) for index, nf in enumerate(nfs)]),
         "match": match,
         "rate_pps": packet_rate_of("rate_pps", fields["rate_pps"], 0.001, 1e9),
-        "packet_bytes": number_of("packet_bytes", fields.get("packet_bytes", 724.0), 64, 9216),
+        "packet_bytes": number_of("packet_bytes", fields["packet_bytes"], 64, 9216),
         "slo_p99_ms": None if slo is None else number_of("slo_p99_ms", slo, 0.001, 60_000),
-        "replan": parse_choice("replan", fields.get("replan", "propose"), REPLANS),
-        "fails_over": boolean_of("fails_over", fields.get("fails_over", False)),
-        "priority": whole_of("priority", fields.get("priority", 0), -100, 100),
-        "is_one_way": boolean_of("is_one_way", fields.get("is_one_way", False)),
-        "keeps_awake": boolean_of("keeps_awake", fields.get("keeps_awake", False)),
-        "instances": whole_of("instances", fields.get("instances", 1), 1, ROUTES_MAX),
+        "replan": parse_choice("replan", fields["replan"], REPLANS),
+        "fails_over": boolean_of("fails_over", fields["fails_over"]),
+        "priority": whole_of("priority", fields["priority"], -100, 100),
+        "is_one_way": boolean_of("is_one_way", fields["is_one_way"]),
+        "keeps_awake": boolean_of("keeps_awake", fields["keeps_awake"]),
+        "instances": whole_of("instances", fields["instances"], 1, ROUTES_MAX),
         "attachment": "" if attachment in (None, "") else device_name("attachment", attachment),
         "copy_of": "" if origin in (None, "") else slug("copy_of", origin),
     }
@@ -184,8 +202,8 @@ def _nf(field: str, data: object) -> NfJson:
         "pinned_server": device_name(f"{field}.pinned_server", server) if server != "" else "",
         "is_state_advisory": boolean_of(f"{field}.is_state_advisory", fields.get("is_state_advisory", False)),
     }
-    if boolean_of(f"{field}.is_mptcp_aware", fields.get("is_mptcp_aware", False)):
-        nf["is_mptcp_aware"] = True
+    if "is_mptcp_aware" in fields:
+        nf["is_mptcp_aware"] = boolean_of(f"{field}.is_mptcp_aware", fields["is_mptcp_aware"])
     if nf["type"] in MAKERS or nf["type"] in FOREIGN:
         nf["params"] = params_normalised(f"{field}.params", nf["params"])
     else:  # the catalogue decides what runs this type, and that implementation reports invalid values
@@ -296,12 +314,61 @@ def device_name(field: str, value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class KnownType:
-    """What the catalogue knows of a type of network function; ``implementation`` is empty when it cannot be run."""
+    """What the catalogue knows of a type of network function; ``implementation`` is empty when it cannot be run.
+
+    ``parameters`` is the schema that its package or manifest declares.
+    """
 
     profile: ActionProfile
     service: ServiceTime
     implementation: str = ""
     attachment: str = ""
+    parameters: Schema | None = None
+
+    @property
+    def default_params(self) -> dict[str, Any]:
+        """The parameters that a new NF starts with."""
+        return stored_defaults(self.implementation, self.profile, self.parameters)
+
+    @property
+    def has_own_ports(self) -> bool:
+        """Whether it is an appliance or a two-sided program."""
+        return self.attachment == TWO_SIDED or self.implementation in IMPLEMENTATIONS
+
+    @property
+    def is_mptcp_aware(self) -> bool:
+        """The default of that option, in a chain that is not one-way."""
+        return bool(self.implementation) and not self.has_own_ports and inspects_streams(self.profile)
+
+
+def with_defaults(
+    definition: Definition, types: Mapping[str, KnownType], stored: Sequence[NfJson] = ()
+) -> Definition:
+    """Return a chain whose NFs have the settings that depend on their types.
+
+    Args:
+        stored: the NFs of its previous version. One with the same name and type keeps the values that are omitted.
+
+    Raises:
+        InvalidInputError: a network function is of a type that the catalogue does not know.
+    """
+    earlier = {(nf["name"], nf["type"]): nf for nf in stored}
+    nfs = []
+    for index, nf in enumerate(definition["nfs"]):
+        known = types.get(nf["type"])
+        if known is None:
+            raise InvalidInputError(f"nfs[{index}].type", _unknown_type_message(nf["type"], types))
+        before = earlier.get((nf["name"], nf["type"]), nf)
+        omitted = {
+            name: before["params"].get(name, default)
+            for name, default in known.default_params.items()
+            if name not in nf["params"]
+        }
+        is_aware = before.get("is_mptcp_aware", known.is_mptcp_aware) and not definition["is_one_way"]
+        nfs.append(
+            {**nf, "params": nf["params"] | omitted, "is_mptcp_aware": nf.get("is_mptcp_aware", is_aware)}
+        )
+    return cast(Definition, {**definition, "nfs": nfs})
 
 
 def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
@@ -310,16 +377,15 @@ def chain_of(definition: Definition, types: Mapping[str, KnownType]) -> Chain:
     Raises:
         InvalidInputError: a network function is of a type that the catalogue does not know.
     """
+    definition = with_defaults(definition, types)
     nfs = []
     for index, nf in enumerate(definition["nfs"]):
-        known = types.get(nf["type"])
-        if known is None:
-            raise InvalidInputError(f"nfs[{index}].type", _unknown_type_message(nf["type"], types))
+        known = types[nf["type"]]
         service = ServiceTime(**nf["service"]) if "service" in nf else known.service
-        is_mptcp_aware, option = nf.get("is_mptcp_aware", False), f"nfs[{index}].is_mptcp_aware"
+        is_mptcp_aware, option = nf["is_mptcp_aware"], f"nfs[{index}].is_mptcp_aware"
         if is_mptcp_aware and definition["is_one_way"]:
             raise InvalidInputError(option, "must be off in a one-way chain: reassembly needs the replies")
-        if known.attachment == TWO_SIDED or known.implementation in IMPLEMENTATIONS:
+        if known.has_own_ports:
             _check_own_ports(definition, index, known)
         profile = with_directions(known.implementation, nf["params"], known.profile)
         nfs.append(
@@ -375,6 +441,12 @@ def _unknown_type_message(name: str, known: Collection[str]) -> str:
     )
 
 
+def _check_actions(params: Mapping[str, Any]) -> None:
+    for index, rule in enumerate(params.get("rules", ())):
+        if "action" not in rule:
+            raise InvalidInputError(f"params.rules[{index}].action", "is required: allow, deny or reject")
+
+
 def settings_check(
     field: str, implementation: str, params: Mapping[str, Any], schema: Schema | None = None
 ) -> None:
@@ -390,6 +462,7 @@ def settings_check(
         params = without_networks(implementation, params)
         if implementation == "firewall":
             firewall_check(params)
+            _check_actions(params)
         elif implementation in MAKERS:
             make_nf(implementation, params)
         elif implementation in shipped_manifests():

@@ -33,7 +33,7 @@ def typed_schema(implementation: str, declared: Schema | None) -> Schema | None:
     return {**declared, "properties": first | properties}
 
 
-def form_schema(implementation: str, declared: Schema | None, *, drops: bool) -> Schema | None:
+def form_schema(implementation: str, declared: Schema | None) -> Schema | None:
     """Return ``typed_schema`` for a form: with plain descriptions, and hints for Suricata and its derivatives."""
     schema = typed_schema(implementation, declared)
     if schema is None:
@@ -41,8 +41,6 @@ def form_schema(implementation: str, declared: Schema | None, *, drops: bool) ->
     if implementation in SCHEMAS:
         return _without_markdown(schema)
     hints = _SURICATA_HINTS if "signature_actions" in schema.get("properties", ()) else {}
-    if drops:
-        hints = hints | {"applies_to_open_flows": {"x-preselected": True}}
     properties = {name: {**one, **hints.get(name, {})} for name, one in schema.get("properties", {}).items()}
     return {**schema, "properties": properties}
 

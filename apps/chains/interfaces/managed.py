@@ -9,10 +9,10 @@ from typing import Any, Final
 from apps.chains.engine.plane.return_path import WORD_OF
 from apps.chains.formats.definition import Definition, definition_parse, device_name, slug, type_slug
 from apps.chains.mapping import engine_chain
-from apps.chains.models import NfType
 from apps.chains.selectors.attachments import classifiers_between
 from apps.chains.selectors.status import chain_statuses
 from apps.chains.services.analysis import types_of
+from apps.chains.services.chains import definition_completed
 from apps.chains.services.deployment_requests import functions_check
 from apps.chains.services.managed import managed_ensure, managed_release
 from apps.chains.services.places import Place
@@ -101,14 +101,16 @@ def _definition(
         name = type_slug(f"functions[{index}].type", function["type"]).replace("_", "-")
         counts[name] += 1
         numbered = name if counts[name] == 1 else f"{name}-{counts[name]}"
-        nfs.append({**function, "name": function["name"] or numbered})
-    settings = {"priority": PRIORITY, "replan": "off", "fails_over": True}
+        given = {field: value for field, value in function.items() if value is not None}
+        nfs.append({**given, "name": function["name"] or numbered})
+    settings = {"priority": PRIORITY, "replan": "off"}
     body = {"name": slug("chain", chain), "nfs": nfs, **settings, **fields}
     try:
         definition = definition_parse(
             {**body, "rate_pps": rate_bps / 8 / packet_bytes, "packet_bytes": packet_bytes}
         )
-        engine_chain(definition, NfType.objects.all())
+        definition = definition_completed(definition)
+        engine_chain(definition, types_of(definition))
         functions_check(definition)
     except InvalidInputError as error:
         field = "chain" if error.field == "name" else re.sub("^nfs", "functions", error.field)

@@ -96,8 +96,8 @@ class AttachmentPoint(models.Model):
         help_text="The interface to the router. In routed mode: the uplink of a NAT's public address, or empty.",
     )
     covers_all_networks = models.BooleanField(
-        default=False,
-        db_default=False,
+        default=True,
+        db_default=True,
         help_text="Routed mode on a WAN gateway: also inspect the site's other networks, including future ones.",
     )
     skipped_networks = models.JSONField(
@@ -214,6 +214,7 @@ class Chain(models.Model):
     ``definition`` is what ``apps/chains/formats/definition.py`` validates. ``path`` is the chain's number on the wire,
     given with the first deployment and kept; ``epoch`` counts its deployments. ``trace_nonce`` names the trace that
     its classifier shall make next, empty for none. ``judged``: measured figures for which the graph stays as it is.
+    ``implied_params``: the NFs and settings that relied on a default of 0.12, when that was written into them.
     """
 
     name = models.SlugField(max_length=SLUG_LENGTH, unique=True)
@@ -226,6 +227,7 @@ class Chain(models.Model):
     epoch = models.PositiveIntegerField(default=0)
     trace_nonce = models.CharField(max_length=64, blank=True, default="")
     judged = models.JSONField(default=dict)
+    implied_params = models.JSONField(default=list, db_default=[])
     created_at = models.DateTimeField(db_default=Now())
     updated_at = models.DateTimeField(db_default=Now())
     updated_by = models.CharField(max_length=150, blank=True, default="")

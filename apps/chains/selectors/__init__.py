@@ -4,13 +4,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, cast
 
+from django.conf import settings
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db.models import Prefetch, QuerySet
 from django.http import Http404
 from django.utils import timezone
 
 from apps.chains.engine.analysis.overlap import ports_shared
-from apps.chains.engine.catalogue import FOR_TESTS, HAZARDS
+from apps.chains.engine.catalogue import FOR_TESTS, HAZARDS, LAB_ONLY
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.events import (
     AlarmData,
@@ -62,6 +63,11 @@ def nf_type_list() -> QuerySet[NfType]:
     return NfType.objects.all()
 
 
+def can_run(implementation: str) -> bool:
+    """Whether NFs with an implementation can be deployed. The others are models, which can only be planned."""
+    return bool(implementation) and (implementation not in LAB_ONLY or settings.LAB_ENABLED)
+
+
 def nf_type_data(row: NfType) -> NfTypeData:
     """Return a type of network function as plain data."""
     return {
@@ -75,8 +81,8 @@ def nf_type_data(row: NfType) -> NfTypeData:
         "parameters": row.declared.get("parameters"),
         "queries": row.declared.get("queries", []),
         "is_builtin": row.is_builtin,
-        "can_run": bool(row.implementation),
-        "is_for_tests": row.implementation in FOR_TESTS,
+        "can_run": can_run(row.implementation),
+        "is_for_tests": row.implementation in FOR_TESTS and can_run(row.implementation),
         "warning": HAZARDS[row.implementation].label if row.implementation in HAZARDS else "",
         "version": row.version,
         "updated_at": row.updated_at.isoformat(),

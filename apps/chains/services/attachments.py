@@ -23,6 +23,7 @@ from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import Device, Interface, LinkKind
 from nfvportal.portal.inventory.services import Actor, entity_save, fields_clean, validation_reported
+from nfvportal.portal.inventory.site_networks import routed_networks
 
 EDITABLE: Final = (
     "mode",
@@ -53,6 +54,14 @@ def attachment_needs(values: Mapping[str, Any]) -> list[str]:
     return [need for need in is_used if is_used[need]]
 
 
+def default_lan_interface(device: Device, mode: str) -> str:
+    """Return a WAN gateway's first LAN port, unless a transparent attachment point is wanted or wired."""
+    port = AttachmentPoint().lan_interface
+    if mode == AttachmentMode.TRANSPARENT or device.interfaces.filter(name=port).exists():
+        return port
+    return min(routed_networks(device).values(), default=port)
+
+
 @recorded("point")
 def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor: Actor) -> AttachmentPoint:
     """Create or change an attachment point. The device follows at once.
@@ -65,6 +74,8 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
     before = _edited(point) if point.pk else None
     for name, value in fields.items():
         setattr(point, name, value)
+    if before is None and "lan_interface" not in fields:
+        point.lan_interface = default_lan_interface(point.device, fields.get("mode", ""))
     if use := bridging_conflict(point):
         if fields.get("mode"):
             raise InvalidInputError(

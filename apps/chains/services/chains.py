@@ -1,16 +1,21 @@
 """Chains: create, change, delete, restore. Every version is kept."""
 
-from collections.abc import Callable
-from typing import Final, cast
+from collections.abc import Callable, Sequence
+from typing import cast
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db import IntegrityError, transaction
 from django.utils import timezone
 
-from apps.chains.engine.nfs.directions import BOTH_DIRECTIONS
-from apps.chains.engine.nfs.load_balancer import CHECKS_BACKENDS
-from apps.chains.formats.definition import Definition, definition_parse
-from apps.chains.mapping import definition_of, engine_chain
+from apps.chains.formats.definition import (
+    Definition,
+    KnownType,
+    NfJson,
+    chain_of,
+    definition_parse,
+    with_defaults,
+)
+from apps.chains.mapping import definition_of, known_types
 from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision, ManagedChain, SignatureOverride
 from apps.chains.selectors import chain_get
 from apps.chains.selectors.nf_reports import params_check
@@ -29,12 +34,6 @@ from nfvportal.portal.audit.services import audit_record
 Actor = AbstractBaseUser | AnonymousUser | None
 # Called with the locked row before anything is written; raises when it is not the version that the caller read.
 Check = Callable[[Chain], None]
-# The checkbox that the editor sets on a new NF whose other parameters are required.
-_PRESELECTED: Final = {
-    "load_balancer": CHECKS_BACKENDS,
-    "rate_limiter": BOTH_DIRECTIONS,
-    "nftables": BOTH_DIRECTIONS,
-}
 
 
 @recorded()
@@ -44,6 +43,7 @@ def chain_create(*, definition: Definition, actor: Actor, note: str = "") -> Cha
     Raises:
         InvalidInputError: the name is taken, or a type is not in the catalogue.
     """
+    definition = definition_completed(definition)
     definition_check(definition)
     with transaction.atomic():
         try:
@@ -90,7 +90,7 @@ def chain_update(
         if check is not None:
             check(row)
         before = definition_of(row)
-        definition = _with_known_secrets(definition, before)
+        definition = definition_completed(_with_known_secrets(definition, before), before["nfs"])
         definition_check(definition)
         if before == definition:
             return chain_get(name)
@@ -145,6 +145,11 @@ def chain_delete(*, name: str, actor: Actor, check: Check | None = None, owner: 
         announce_removed(name)
 
 
+def definition_completed(definition: Definition, stored: Sequence[NfJson] = ()) -> Definition:
+    """Return a chain as it is stored; see ``with_defaults``."""
+    return with_defaults(definition, known_types(types_of(definition)), stored)
+
+
 def definition_check(definition: Definition) -> None:
     """Refuse what the catalogue does not know, and settings that an implementation would refuse.
 
@@ -153,13 +158,21 @@ def definition_check(definition: Definition) -> None:
     Raises:
         InvalidInputError: naming the field and the limit.
     """
-    rows = {row.slug: row for row in types_of(definition)}
-    engine_chain(definition, rows.values())
+    types = known_types(types_of(definition))
+    chain_of(definition, types)
     for index, nf in enumerate(definition["nfs"]):
-        implementation, params = rows[nf["type"]].implementation, nf["params"]
-        switch = params.get(_PRESELECTED.get(implementation, ""))
-        if params and not (len(params) == 1 and isinstance(switch, bool)):
-            params_check(f"nfs[{index}]", implementation, params)
+        known = types[nf["type"]]
+        if not _has_only_defaults(nf, known):
+            params_check(f"nfs[{index}]", known.implementation, nf["params"])
+
+
+def _has_only_defaults(nf: NfJson, known: KnownType) -> bool:
+    """Whether an NF has only the parameters that it started with. Its switches may have been turned off."""
+    defaults = known.default_params
+    return all(
+        name in defaults and (value is False or value == defaults[name])
+        for name, value in nf["params"].items()
+    )
 
 
 def _with_known_secrets(definition: Definition, before: Definition) -> Definition:

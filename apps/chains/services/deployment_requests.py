@@ -13,6 +13,7 @@ from django.db.models import Exists, OuterRef, QuerySet, Subquery
 from apps.chains.formats.definition import Definition
 from apps.chains.mapping import definition_of
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentRequest
+from apps.chains.selectors import can_run
 from apps.chains.selectors.attachments import classifier_for, server_statuses, servers_reached
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.nf_reports import params_check, servers_lacking
@@ -196,7 +197,7 @@ def functions_check(definition: Definition) -> None:
     """Raise ``InvalidInputError`` if an NF cannot run, or lacks a setting."""
     implementations = {row.slug: row.implementation for row in types_of(definition)}
     for index, nf in enumerate(definition["nfs"]):
-        if not (implementation := implementations.get(nf["type"])):
+        if not can_run(implementation := implementations.get(nf["type"], "")):
             raise InvalidInputError(
                 f"nfs[{index}].type", f"{nf['type']} is a model only: it can be planned but not deployed"
             )

@@ -19,7 +19,7 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.shim import EPOCH_MAX
 from apps.chains.mapping import as_declared, planned_chain, planned_table, rule_of
 from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentStatus, HopLatest, NfType, Plan
-from apps.chains.selectors import ports_shared_of
+from apps.chains.selectors import can_run, ports_shared_of
 from apps.chains.selectors.appliances import instances_for
 from apps.chains.selectors.attachments import classifier_of_plan, servers_reached
 from apps.chains.selectors.nf_reports import params_check
@@ -61,7 +61,7 @@ def plan_check(plan: Plan) -> dict[str, int]:
     chain = planned_chain(plan)
     types = {row.slug: row for row in NfType.objects.filter(slug__in=[nf.type for nf in chain.nfs])}
     for index, nf in enumerate(chain.nfs):
-        if not (implementation := types[nf.type].implementation if nf.type in types else ""):
+        if not can_run(implementation := types[nf.type].implementation if nf.type in types else ""):
             raise InvalidInputError(
                 f"nfs[{index}].type", f"{nf.type} is a model only: it can be planned but not deployed"
             )

@@ -6,6 +6,7 @@ from typing import Final
 from django.utils.html import format_html
 
 from apps.chains.models import NfType
+from apps.chains.selectors import can_run
 from apps.chains.views.graphs import Json
 from apps.chains.views.parts import plain_table
 from apps.chains.views.words import lines_html
@@ -37,7 +38,7 @@ def sources_of(row: NfType, servers: Sequence[Json]) -> list[str]:
 
 def status_of(row: NfType, servers: Sequence[Json]) -> list[object]:
     """Return the cell that says where a type runs, and why not elsewhere."""
-    if not row.implementation:
+    if not can_run(row.implementation):
         return [Badge("idle", "model only")]
     if row.implementation.startswith("appliance-"):
         return [Cell("appliance", url="/chains/appliances/all/")]

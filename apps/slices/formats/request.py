@@ -34,6 +34,7 @@ _FUNCTION: Final = {
     "type": Field("string"),
     "name": Field("string", is_optional=True),
     "params": Field("object", is_optional=True),
+    "is_mptcp_aware": Field("boolean", is_optional=True),
 }
 FIELDS: Final = {
     "name": Field("string", "Lower-case letters, digits and hyphens.", max_length=50),
@@ -50,7 +51,7 @@ FIELDS: Final = {
     ),
     "functions": Field(
         "object",
-        "The NFs in order: type, name and params.",
+        "The NFs in order: type, name, params and is_mptcp_aware.",
         default=[],
         is_list=True,
         max_items=8,
@@ -114,7 +115,8 @@ def request_parse(value: object, stored: Mapping[str, Any]) -> Json:
             "matches", f"must be at most {_MAX_MATCHES}, counting each port or range of a list"
         )
     request["functions"] = [
-        {name: each[name] for name in each if each[name]} for each in request["functions"]
+        {name: each[name] for name in each if each[name] or each[name] is False}
+        for each in request["functions"]
     ]
     request["window"] = window_parse(request["window"])
     if not re.fullmatch("[a-z0-9]+(-[a-z0-9]+)*", request["name"]) or request["name"] in ("new", "add"):

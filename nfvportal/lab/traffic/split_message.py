@@ -46,8 +46,8 @@ def steer(index: int) -> None:
     run_command(["ip", "-batch", "-"], changes)
 
 
-def connect(address: str, port: int, source: str) -> socket.socket:
-    """Return a connection that has sent ``GREETING`` and has two established subflows.
+def connect(address: str, port: int, source: str, greeting: bytes = GREETING) -> socket.socket:
+    """Return a connection that has sent its greeting and has two established subflows.
 
     Raises:
         OSError: it was refused, or took longer than ``TIMEOUT_S``.
@@ -57,7 +57,7 @@ def connect(address: str, port: int, source: str) -> socket.socket:
         connection.bind((source, 0))
         known = _joins_received()
         connection.connect((address, port))
-        connection.sendall(GREETING)
+        connection.sendall(greeting)
         deadline_s = time.monotonic() + TIMEOUT_S
         while _joins_received() == known:
             if time.monotonic() > deadline_s:

@@ -6,7 +6,6 @@ import { reveal } from "../tabs.js";
 import { Advisor } from "./advisor.js";
 import { pathWords } from "./fields.js";
 import { FormService } from "./form_service.js";
-import { preselectedOf } from "./params.js";
 import { EditHistory, NFS_MAX, addNf, draftOf, isSame, moveNf, problemsOf, removeNf } from "./model.js";
 import { showPairs } from "./pairs.js";
 import { clearPlan, showPlan } from "./proposal.js";
@@ -127,7 +126,7 @@ export class Editor {
       say(`A chain holds at most ${NFS_MAX} network functions.`);
       return;
     }
-    const draft = addNf(this.draft, type, at, preselectedOf(this.types.get(type)?.form_schema));
+    const draft = addNf(this.draft, type, at, this.types.get(type)?.defaults);
     const index = Math.min(at, draft.nfs.length - 1);
     const { name } = draft.nfs[index];
     this.selected = index;

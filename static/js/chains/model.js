@@ -74,11 +74,14 @@ export function freshName(draft, type) {
   return `${stem}-${number}`;
 }
 
+/** What an NF of a type starts with in this chain. `defaults` are the type's, as the API gives them. */
+export const startOf = (draft, defaults = {}) => ({ params: defaults.params ?? {}, is_mptcp_aware: Boolean(defaults.is_mptcp_aware) && !draft.is_one_way });
+
 /** Put a new network function of a type into the draft, at a position or at the end. */
-export function addNf(draft, type, at = draft.nfs.length, params = {}) {
+export function addNf(draft, type, at = draft.nfs.length, defaults = {}) {
   if (draft.nfs.length >= NFS_MAX) return draft;
   const nfs = [...draft.nfs];
-  nfs.splice(Math.max(0, Math.min(at, nfs.length)), 0, nfOf({ name: freshName(draft, type), type, params }));
+  nfs.splice(Math.max(0, Math.min(at, nfs.length)), 0, nfOf({ name: freshName(draft, type), type, ...startOf(draft, defaults) }));
   return { ...draft, nfs };
 }
 

@@ -5,7 +5,7 @@ import { checklistControl, choiceControl, networksControl, smallButton, switchCo
 import { folded, labelled } from "./fields.js";
 import { isSame } from "./model.js";
 import { isObject, listHint, notationOf, servicesOf } from "./notations.js";
-import { preselectedOf, requiredOf } from "./params.js";
+import { requiredOf } from "./params.js";
 import { RowList } from "./row_list.js";
 
 /**
@@ -41,7 +41,7 @@ function fits(schema, value) {
 
 /** The value of a new row. @param {Schema} schema */
 function freshOf(schema) {
-  if (schema.type === "object") return preselectedOf(schema);
+  if (schema.type === "object") return {};
   if (schema.type === "array") return [];
   return schema.default ?? schema.enum?.[0] ?? (schema.type === "boolean" ? false : "");
 }

@@ -4,7 +4,7 @@ import { find, findAll, setText } from "../dom.js";
 import { ADVANCED_FIELDS, CAPACITY_FIELDS, NAME_FIELD, TRAFFIC_FIELDS, modelFields, nfFields } from "./chain_fields.js";
 import { textControl } from "./controls.js";
 import { folded, holderOf, labelled, showErrors, typedProblems, unfold } from "./fields.js";
-import { changeNf } from "./model.js";
+import { changeNf, startOf } from "./model.js";
 import { JSON_NOTATION } from "./notations.js";
 import { warningOf } from "./params.js";
 import { objectControl } from "./schema_fields.js";
@@ -123,10 +123,19 @@ export class Settings {
     this.listener.edit((draft) => changeNf(draft, selected, change(draft.nfs[selected])), words, foldKey());
   }
 
+  /** An NF with the defaults of another type in place of those of its own. @param {Draft} nf @param {string} type @returns {Draft} */
+  withType(nf, type) {
+    const { draft, types } = this.board;
+    const former = startOf(draft, types.get(nf.type)?.defaults);
+    const start = startOf(draft, types.get(type)?.defaults);
+    const kept = Object.entries(nf.params).filter(([name]) => name in start.params || !(name in former.params));
+    return { ...nf, ...start, type, params: { ...start.params, ...Object.fromEntries(kept) } };
+  }
+
   /** @param {boolean} isChosen */
   makeNfFields(isChosen) {
     /** @param {FieldRow} row @param {any} value */
-    const set = (row, value) => this.editNf((nf) => withValueAt(nf, row.path, value), row.label.toLowerCase());
+    const set = (row, value) => this.editNf((nf) => (row.path === "type" ? this.withType(nf, value) : withValueAt(nf, row.path, value)), row.label.toLowerCase());
     /** @returns {[string, string][]} */
     const types = () => [...this.board.types.values()].map((type) => [type.slug, type.title]);
     const catalogued = () => this.board.types.get(this.board.draft.nfs[this.board.selected].type)?.service ?? UNKNOWN_SERVICE;

@@ -173,7 +173,7 @@ def _silent(operator: Operator) -> list[str]:
 
 @pytest.mark.usefixtures("traffic")
 def test_a_stopped_function_is_named_until_it_goes_on(operator: Operator, lab: LabClient) -> None:
-    operator.send("POST", "chains/chains/", {**BODY, "name": "stopped"}, status=201)
+    operator.send("POST", "chains/chains/", {**BODY, "name": "stopped", "fails_over": False}, status=201)
     epoch = operator.apply("stopped")["epoch"]
     operator.wait(lambda: _measured(operator, epoch, "stopped"), "packets take the chain")
     device = operator.get("chains/deployments/?chain=stopped")["results"][0]["servers"][0]

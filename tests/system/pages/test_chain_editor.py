@@ -50,9 +50,18 @@ def pair(page: Page, first: int, second: int) -> Locator:
     return page.locator(f'.pair-cell[data-pair="{first}-{second}"]')
 
 
-def test_server_failover_is_preselected_for_new_chains_only(board, watched, chain) -> None:
+def test_new_chains_and_nfs_have_the_defaults_and_stored_ones_their_values(board, watched, chain) -> None:
     expect(board.get_by_label("Server failover")).to_be_checked()
-    watched.open(f"/chains/{chain('stored', 'monitor')}/")
+    board.locator('.palette-item[data-type="url_filter"]').get_by_role("button").click()
+    for label in ("MPTCP-aware", "Block QUIC"):
+        expect(board.get_by_label(label, exact=True)).to_be_checked()
+    board.get_by_label("Type", exact=True).select_option("monitor")
+    expect(board.get_by_label("MPTCP-aware", exact=True)).not_to_be_checked()
+    expect(board.get_by_label("Both directions", exact=True)).to_be_checked()
+    expect(board.locator("#nf-params")).not_to_contain_text("blocks_quic")
+    for _ in range(2):
+        board.locator("#undo").click()
+    watched.open(f"/chains/{chain('stored', 'monitor', fails_over=False)}/")
     drawn(board, "monitor")
     expect(board.get_by_label("Server failover")).not_to_be_checked()
 

@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import Page
 
 from apps.chains.engine.nfs.parameters import SCHEMAS
-from apps.chains.formats.definition import settings_check
+from apps.chains.formats.definition import CHAIN_DEFAULTS, settings_check
 from apps.chains.formats.named_params import resolved_params
 from nfvportal.common.errors import InvalidInputError
 
@@ -84,6 +84,11 @@ def test_a_new_edit_forgets_what_was_undone(page: Page) -> None:
     return [history.canRedo, history.present.nfs.map((nf) => nf.name), history.push(history.present, "nothing")];
     """
     assert run(page, script) == [False, ["ids"], False]
+
+
+def test_a_new_draft_has_the_defaults_of_the_api(page: Page) -> None:
+    body = run(page, "return model.bodyOf(model.draftOf())")
+    assert {name: body[name] for name in CHAIN_DEFAULTS} == CHAIN_DEFAULTS
 
 
 def test_draft_survives_the_way_to_the_api_and_back(page: Page) -> None:
@@ -230,11 +235,7 @@ def test_warning_about_functions_that_need_settings(page: Page, slug: str) -> No
     except InvalidInputError:
         assert words == "needs parameters"
     else:
-        assert words == {
-            "firewall": "drops all traffic: no allow rule",
-            "monitor": "sees no return traffic",
-            "url_filter": "lets HTTP/3 pass",
-        }.get(slug, "")
+        assert words == ("drops all traffic: no allow rule" if slug == "firewall" else "")
 
 
 @pytest.mark.parametrize(

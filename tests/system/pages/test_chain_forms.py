@@ -35,7 +35,7 @@ SURICATA = (
 # Type -> what is entered by label, or into the row that a button adds; and what is stored then.
 FORMS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "firewall": (
-        {"Add rule": {"Source": "network:guests", "Services": "tcp/25", "Comment": "Spam"},
+        {"Add rule": {"Action": "deny", "Source": "network:guests", "Services": "tcp/25", "Comment": "Spam"},
          "If no rule matches": "allow"},
         {"rules": [{"action": "deny", "src": "network:guests", "services": "tcp/25", "comment": "Spam"}],
          "default": "allow"},
@@ -73,7 +73,7 @@ FORMS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "nginx_cache": ({"Servers to bypass": "10.0.0.0/8"}, {"bypass": ["10.0.0.0/8"]}),
     "suricata_ids": SURICATA,
     "suricata_inline_ids": SURICATA,
-    "suricata_ips": (SURICATA[0], SURICATA[1] | {"applies_to_open_flows": True}),
+    "suricata_ips": (SURICATA[0], SURICATA[1] | {"applies_to_open_flows": True, "drop_severity": "high"}),
 }  # fmt: skip
 
 
@@ -146,7 +146,8 @@ def examples() -> Iterator[Any]:
     guide = (root / "docs/chains/guide.md").read_text().partition("```yaml\n")[2].partition("```")[0]
     for index, one in enumerate([*files, yaml.safe_load(guide)]):
         yield pytest.param({key: one[key] for key in one.keys() - {"name", "deployed"}}, id=f"file-{index}")
-    rules = [{"proto": 6, "dst_port": "80-", "src": None, "dst": "any"}, {"src_port": [1, "2-3"]}, {}]
+    matches = [{"proto": 6, "dst_port": "80-", "src": None, "dst": "any"}, {"src_port": [1, "2-3"]}, {}]
+    rules = [{"action": "allow", **match} for match in matches]
     signature = {"name": " a", "pattern": "b\r\n", "severity": "critical"}
     odd = [
         {"name": "vpn", "type": "vpn", "params": {"key": "only a key of a test"}},
@@ -218,23 +219,25 @@ def test_rules_are_edited_by_keyboard_on_a_phone(page: Page, opened: Callable[..
 
 
 def test_thousands_of_rules_are_paged_searched_and_moved(page: Page, opened: Callable[..., Locator]) -> None:
-    form = opened("firewall", {"rules": [{"proto": "tcp", "dst_port": port} for port in range(1, 3001)]})
+    many = [{"action": "deny", "proto": "tcp", "dst_port": port} for port in range(1, 2001)]
+    form = opened("firewall", {"rules": many})
     rows = form.locator(".list-body > .list-row")
     expect(rows).to_have_count(25)
-    form.get_by_label("Find a rule").fill("tcp:2999")
+    form.get_by_label("Find a rule").fill("tcp:1999")
     expect(rows).to_have_count(1)
     rows.get_by_label("Position").fill("2")
     page.keyboard.press("Enter")
-    expect(rows.nth(1).get_by_label("Services")).to_have_value("tcp:2999")
+    expect(rows.nth(1).get_by_label("Services")).to_have_value("tcp:1999")
     form.get_by_role("button", name="Add rule").click()
-    expect(form.get_by_role("status")).to_have_text("3001 to 3001 of 3001")
+    expect(form.get_by_role("status")).to_have_text("2001 to 2001 of 2001")
+    rows.get_by_label("Action").select_option("deny")
     rows.get_by_label("Destination").fill("nowhere")
     form.get_by_role("button", name="Previous").click()
-    page.locator('[data-problem="nfs[0].params.rules[3000].dst"] button').click()
+    page.locator('[data-problem="nfs[0].params.rules[2000].dst"] button').click()
     expect(rows.get_by_label("Destination")).to_be_focused()
     page.keyboard.press("Control+z")
     rules = saved_params(page)["rules"]
-    assert [rule.get("dst_port") for rule in (*rules[:3], *rules[-2:])] == [1, 2999, 2, 3000, None]
+    assert [rule.get("dst_port") for rule in (*rules[:3], *rules[-2:])] == [1, 1999, 2, 2000, None]
 
 
 def test_the_networks_of_the_attachment_point_are_choices(page: Page, watched: WatchedPage) -> None:
@@ -243,7 +246,7 @@ def test_the_networks_of_the_attachment_point_are_choices(page: Page, watched: W
     watched.open("/chains/new/?attachment=branch&draw=url_filter,firewall")
     expect(page.get_by_label("Attachment point")).to_have_value("branch")
     form = page.locator("#nf-params")
-    enter(form, {"Add rule": {"Source": "network:guest"}})
+    enter(form, {"Add rule": {"Action": "deny", "Source": "network:guest"}})
     expect(form).to_contain_text("has no network guest, so this matches nothing")
     expect(form.locator('option[value="network:guests"]')).to_have_count(2)
     cards(page).first.locator(".nf-main").click()

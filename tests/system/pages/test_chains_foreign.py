@@ -62,5 +62,6 @@ def test_suricata_has_a_form_from_its_schema(board: Page) -> None:
     board.get_by_label("Home networks").fill("10.0.0.0/8, fc00::/7")
     save_new(board, "inspected")
     stored = call(board, "GET", "chains/inspected/")["nfs"][0]["params"]
-    assert stored == {"rules": rules, "home_net": ["10.0.0.0/8", "fc00::/7"], "applies_to_open_flows": True}
+    defaults = {"applies_to_open_flows": True, "drop_severity": "high"}
+    assert stored == {"rules": rules, "home_net": ["10.0.0.0/8", "fc00::/7"], **defaults}
     chain_delete(board, "inspected")

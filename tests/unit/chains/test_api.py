@@ -51,6 +51,7 @@ def test_chain_is_stored_with_defaults_filled_in(client: Client) -> None:
     assert answer.headers["ETag"] == '"1"'
     assert chain["nfs"][0] == {
         "name": "vpn", "type": "vpn", "params": {}, "pinned_server": "", "is_state_advisory": False,
+        "is_mptcp_aware": False,
     }  # fmt: skip
     assert {name: chain[name] for name in ("name", "version", "match", "packet_bytes", "slo_p99_ms", "replan")} == {
         "name": "web-vpn", "version": 1, "match": {}, "packet_bytes": 724.0, "slo_p99_ms": None, "replan": "propose",
@@ -218,7 +219,7 @@ def test_catalogue_lists_built_in_types(client: Client) -> None:
     assert firewall.keys() == {
         "slug", "title", "description", "profile", "service", "provenance", "implementation", "is_builtin",
         "can_run", "is_for_tests", "warning", "version", "updated_at", "updated_by", "parameters", "queries",
-        "form_schema",
+        "form_schema", "defaults",
     }  # fmt: skip
     assert firewall["profile"].keys() == {
         "reads", "writes", "adds_header", "removes_header", "drops", "drop_reads", "flags", "state", "shared_state",

@@ -70,7 +70,7 @@ def test_a_change_is_one_new_version():
     assert_no_change(document, prune=True)
     assert apply(chain(rate_pps=500)) == [f"update {CHAINS} edge"]
     row = Chain.objects.get()
-    assert (row.version, row.updated_by, row.definition["match"]) == (2, "ci", {"src": "10.1.0.0/24"})
+    assert (row.version, row.updated_by, row.definition["attachment"]) == (2, "ci", "edge-box")
 
 
 def test_a_key_is_kept_until_its_variable_has_another_value():

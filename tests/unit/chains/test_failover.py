@@ -139,15 +139,15 @@ def test_a_chain_stays_without_evidence_against_a_server(status, traffic):
     assert (moving(row), alarm("failover_blocked")) == (None, None)
 
 
-def test_failover_is_off_unless_it_is_requested(queued):
+def test_failover_is_on_for_new_chains_and_can_be_turned_off(queued):
     row = live(fails_over=False)
     report(row)
     assert (queued, moving(row)) == ([], None)
-    assert definition_parse(chain_body())["fails_over"] is False
+    assert definition_parse(chain_body())["fails_over"] is True
     del row.chain.definition["fails_over"]
     assert definition_of(row.chain)["fails_over"] is False
-    exported = chain_file_write(definition_parse(chain_body(fails_over="yes")))
-    assert chain_file_read(exported.encode()).definition["fails_over"] is True
+    exported = chain_file_write(definition_parse(chain_body(fails_over="no")))
+    assert chain_file_read(exported.encode()).definition["fails_over"] is False
 
 
 @pytest.mark.parametrize(

@@ -151,6 +151,8 @@ def test_networks_are_inspected_unless_left_out_and_pages_name_the_others(live):
         return first
 
     guests = save(LanNetwork(), name="guests", vlan=20, address="10.1.20.1/24")
+    assert inspected() == ["lan0.20"]
+    change_point(covers_all_networks=False)
     assert inspected() is None
     client = session_client("viewer")
     assert "skip this chain: guests." in client.get("/chains/edge/").text

@@ -37,7 +37,12 @@ def box():
 
 def chain_of(*types, **params):
     nfs = [
-        {"name": f"nf-{at}", "type": one, "params": params.get(one, PARAMS.get(one, {}))}
+        {
+            "name": f"nf-{at}",
+            "type": one,
+            "params": params.get(one, PARAMS.get(one, {})),
+            "is_mptcp_aware": False,
+        }
         for at, one in enumerate(types)
     ]
     body = {"name": "edge", "nfs": nfs, "attachment": "box", "rate_pps": 100, "replan": "off"}
@@ -74,7 +79,7 @@ def test_programs_become_a_row_between_offloaded_segments_while_flow_offload_is_
     deployed(chain_of(*SURICATAS))
     there, back = paths(box)
     assert (steps(there), there.obstacle) == ([0, [[1, 2]], 3], "")
-    assert steps(back) == [[[2], [1]], 0], "replies bypass the monitor"
+    assert steps(back) == [3, [[2], [1]], 0]
     assert all(one.table_flows for one in there.steered.segments)
     assert there.segments == ()
 

@@ -57,6 +57,7 @@ class Firewall(ConnectionFunction):
         settings = Settings(params, "params", ("rules", "default", "is_stateful", "flows_max"))
         super().__init__(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
         default = settings.choice("default", _ACTIONS, "deny")
+        # The portal requires an action, but a spec that an agent of 0.12 has saved may lack it.
         self.rules = [
             Rule(rule_name(index, row), read_match(row), row.choice("action", _ACTIONS, "allow"))
             for index, row in enumerate(settings.objects("rules", RULES_MAX, ("action", *MATCH_FIELDS)))

@@ -9,8 +9,6 @@ These keywords extend the subset of ``nfvportal.sdk.nf_parameters``:
     x-item         what one item of a list is called
     x-key          the title of a map's keys; ``x-value``: of its values
     x-advanced     the form folds it away
-    x-preselected  the value in a new NF or row. Stored chains rely on ``default``, so that cannot change.
-    x-without      a warning for an NF that lacks the parameter
     x-replaces     the properties whose values the form shows in this one
 
 The formats ``ports``, ``protocol`` and ``bit-rate`` take text or numbers, and have no ``type``.
@@ -81,7 +79,7 @@ def _flows_max(default: int) -> Property:
 
 
 def _both_directions(description: str) -> Property:
-    return _flag("Both directions", description, x_preselected=True, x_without="sees no return traffic")
+    return _flag("Both directions", description, default=True)
 
 
 NETWORKS: Final = _property(
@@ -99,13 +97,12 @@ _CONNECTIONS_MAX: Final = _flows_max(65536) | {
 }
 
 _FIREWALL_RULE: Final = _object(
+    "action",
     action=_text(
         "Action",
         "`deny` drops the packet. `reject` also [replies](../chains/functions.md#reply-to-senders) "
         "with a TCP reset or an ICMP error.",
         enum=_ACTIONS,
-        default="allow",
-        x_preselected="deny",
     ),
     src=_endpoint("Source"),
     dst=_endpoint("Destination"),
@@ -192,8 +189,7 @@ _LOAD_BALANCER: Final = _object(
         "Check backends",
         "Leave out [backends that do not answer](../chains/functions.md#backend-checks). "
         "Turn it off for UDP services that never answer.",
-        x_preselected=True,
-        x_without="does not check its backends",
+        default=True,
     ),
     flows_max=_CONNECTIONS_MAX,
 )
@@ -257,12 +253,7 @@ _URL_FILTER: Final = _object(
         examples=[["example.com", "example.org/private"]],
     ),
     networks=NETWORKS,
-    blocks_quic=_flag(
-        "Block QUIC",
-        "Browsers then use TCP. Otherwise HTTP/3 passes.",
-        x_preselected=True,
-        x_without="lets HTTP/3 pass",
-    ),
+    blocks_quic=_flag("Block QUIC", "Browsers then use TCP. Otherwise HTTP/3 passes.", default=True),
     sources=_property(
         "array",
         "Only these sources",

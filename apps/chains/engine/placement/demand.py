@@ -26,7 +26,7 @@ def kind_of(chain: Chain, nf: NfInstance, cores: float = 1.0) -> Kind:
     Args:
         cores: of a server, 0 to 1, that an instance of a busy type owns; on less than one it is slower.
     """
-    is_single = nf.profile.state == StateScope.SHARED
+    is_single = nf.state_scope == StateScope.SHARED
     owner = "" if not is_single or nf.profile.shared_state else f"{chain.name}/{nf.name}"
     settings = [dict(nf.params), nf.service.mean_us, nf.service.scv, nf.service.is_waiting, cores]
     mark = hashlib.sha256(json.dumps(settings, sort_keys=True, default=str).encode()).hexdigest()[:6]
@@ -38,7 +38,7 @@ def kind_of(chain: Chain, nf: NfInstance, cores: float = 1.0) -> Kind:
         nf.service.scv,
         owns,
         is_single,
-        nf.profile.state == StateScope.FLOW,
+        nf.state_scope == StateScope.FLOW,
     )
 
 

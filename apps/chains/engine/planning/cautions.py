@@ -19,7 +19,7 @@ _ETHERNET_BYTES: Final = 14
 
 def cautions_of(chain: Chain) -> list[str]:
     """Return what to know, one sentence each; sizes are those of IP packets."""
-    shared = [nf.name for nf in chain.nfs if nf.profile.state is StateScope.SHARED and chain.instances > 1]
+    shared = [nf.name for nf in chain.nfs if nf.state_scope is StateScope.SHARED and chain.instances > 1]
     words = f"Each instance of {', '.join(shared)} has its own state: rate limits and tables are not shared."
     return [*_direction(chain), *_sizes(chain), *([words] if shared else [])]
 

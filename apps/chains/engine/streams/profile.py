@@ -12,13 +12,23 @@ _READS: Final = FIVE_TUPLE | {Field.IP_ID, Field.TCP_SEQ, Field.TCP_ACK, Field.T
 _MODIFYING: Final = frozenset({Flag.TERMINATES, Flag.GENERATES, Flag.L2_REWRITE, Flag.TTL_DEC})
 
 
+def inspects_streams(profile: ActionProfile) -> bool:
+    """Whether an NF follows the payload of each TCP connection, and can work on a reassembled one."""
+    is_following = {Field.PAYLOAD, Field.TCP_SEQ} <= profile.reads and profile.state == StateScope.FLOW
+    return is_following and not _modifies(profile) and Field.RATE not in profile.drop_reads
+
+
+def _modifies(profile: ActionProfile) -> bool:
+    return bool(profile.writes or profile.changes_structure or profile.flags & _MODIFYING)
+
+
 def with_reassembly(field: str, profile: ActionProfile) -> ActionProfile:
     """Return the profile of an NF together with the reassembler before it.
 
     Raises:
         InvalidInputError: the NF cannot work on a reassembled stream.
     """
-    if profile.writes or profile.changes_structure or profile.flags & _MODIFYING:
+    if _modifies(profile):
         raise InvalidInputError(field, "must be off for an NF that modifies packets")
     if Field.RATE in profile.drop_reads:
         raise InvalidInputError(

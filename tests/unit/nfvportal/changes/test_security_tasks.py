@@ -148,7 +148,7 @@ def test_a_new_chain_takes_only_what_no_chain_took(admin):
 def test_an_ips_does_not_take_inbound_connections_from_a_firewall(admin):
     attach()
     live("edge", FIREWALL)
-    live("guest-web", FILTER, match={"networks": ["guests"]})
+    live("guest-web", {**FILTER, "is_mptcp_aware": False}, match={"networks": ["guests"]})
     page = FormPage(admin, PREVENT).send()
     assert "guest-web stays one way" in page.text
     page.confirm()

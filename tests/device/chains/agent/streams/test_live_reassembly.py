@@ -6,8 +6,11 @@ from dataclasses import replace
 
 import pytest
 
+from apps.chains.engine.catalogue import CATALOGUE
+from apps.chains.engine.chain import ServiceTime
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
+from apps.chains.formats.definition import KnownType, chain_of, definition_parse
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.syscalls import inside_network, write_sysctls
 from nfvportal.lab.traffic.split_message import multipath_socket
@@ -15,6 +18,7 @@ from tests.device.chains.agent.attachment.box import SERVER, running_box
 from tests.device.chains.agent.streams.bed import ENGINES, chain_with, hosts_of
 from tests.device.in_namespace import in_namespace
 from tests.support.examples import examples
+from tests.support.split_marker import Transfer
 from tests.support.subflows import MARKER, SUBFLOW_COUNTS, capture
 from tests.support.transfer import exchange
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -137,6 +141,31 @@ def test_a_connection_continues_when_its_options_are_stripped_after_data_has_flo
                 client.sendall(MARKER)
                 (alert,) = wait_until(lambda: box.events("chains.nf_alert"), "it is still inspected")
                 assert alert["is_blocked"]
+
+
+@in_namespace
+def test_a_new_url_filter_reads_a_request_that_changes_its_subflow(tmp_path):
+    known = KnownType(CATALOGUE["url_filter"].profile, ServiceTime(10), "url_filter")
+
+    def request(hosts, host):
+        transfer = Transfer(hosts, greeting=b"GET / HTTP/1.1\r\n")
+        hosts.callback(transfer.close)
+        transfer.send(1, b"Host: %s\r\n\r\n" % host)
+        return transfer
+
+    def deploy(box, **options):
+        nf = {"name": "filter", "type": "url_filter", "params": {"blocked": ["games.example"]}, **options}
+        definition = definition_parse({"name": "edge", "rate_pps": 1000, "nfs": [nf]})
+        box.deploy(chain_of(definition, {"url_filter": known}))
+
+    with running_box(tmp_path, is_router=True) as box, hosts_of(box) as hosts:
+        deploy(box, is_mptcp_aware=False)
+        request(hosts, b"games.example").wait_complete()
+        deploy(box)
+        blocked = request(hosts, b"games.example")
+        wait_until(lambda: blocked.has_reinjected or b"games" in blocked.read(), "a reinjection")
+        request(hosts, b"news.example").wait_complete()
+        assert b"games" not in blocked.read()
 
 
 @in_namespace

@@ -44,7 +44,7 @@ def test_requirements_defaults_examples_and_limits_are_those_of_the_implementati
     schema, needed = SCHEMAS[implementation], REQUIRED.get(implementation, {})
     assert set(schema["required"]) == set(needed)
     for key, one in schema["properties"].items():
-        stated = [one[word] for word in ("default", "x-preselected") if word in one]
+        stated = [one["default"]] if "default" in one else []
         for value in (*stated, *one.get("examples", ()), *one.get("enum", ())):
             settings_check("nf", implementation, needed | {key: value})
         refused = [one["minimum"] - 1, one["maximum"] + 1] if "minimum" in one else []
