@@ -20,6 +20,7 @@ from nfvportal.plugins import (
     OnStandby,
     Periodic,
     Retention,
+    SafeValues,
     Setting,
     Topic,
     UserRole,
@@ -429,6 +430,16 @@ MANIFEST = AppManifest(
         "chains.rule_sets": "apps.chains.config:RuleSets",
         "chains.chains": "apps.chains.config:Chains",
         "chains.signature_overrides": "apps.chains.config:SignatureOverrides",
+    },
+    safe_values={
+        "chains.attachment_defaults": SafeValues(
+            "chains.attachment_points",
+            "apps.chains.services.safe_values:of_attachment_point",
+            audit_action="chains.attachment_update",
+        ),
+        "chains.nf_defaults": SafeValues(
+            "chains.chains", "apps.chains.services.safe_values:of_chain", audit_action="chains.chain_update"
+        ),
     },
     config_exempt={
         "chains.ChainPlacement": "a placement is a computed result",

@@ -1,7 +1,17 @@
 """Everything that ``slices`` adds to the portal. It has no code on devices."""
 
 from apps.slices.declarations import ACTIONS, EVENTS, QUERIES
-from nfvportal.plugins import AlarmKind, AppManifest, Benchmark, Demo, NavItem, Periodic, Task, UserRole
+from nfvportal.plugins import (
+    AlarmKind,
+    AppManifest,
+    Benchmark,
+    Demo,
+    NavItem,
+    Periodic,
+    SafeValues,
+    Task,
+    UserRole,
+)
 
 PAGE = "/slices/{name}/"
 
@@ -84,6 +94,9 @@ MANIFEST = AppManifest(
     },
     config_groups={"WAN and routing": ["slices.slices"]},
     config_sections={"slices.slices": "apps.slices.config:Slices"},
+    safe_values={
+        "slices.nf_defaults": SafeValues("slices.slices", "apps.slices.services.safe_values:of_slice")
+    },
     agent_modules=["apps.slices.declarations"],  # the manifest imports it
     benchmarks={
         "slices": Benchmark(

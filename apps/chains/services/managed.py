@@ -13,14 +13,17 @@ from django.db.models import Q
 from django.utils import timezone
 
 from apps.chains.engine.hybrid import Infeasible
+from apps.chains.engine.nfs.directions import BOTH_DIRECTIONS
 from apps.chains.formats.definition import Definition
 from apps.chains.mapping import definition_of
 from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision, ManagedChain
 from apps.chains.selectors.attachments import classifier_for
+from apps.chains.selectors.cut_off import has_drop_rules
 from apps.chains.selectors.reservations import unsettled_chains
 from apps.chains.services.apply_job import apply_run, remove_run
 from apps.chains.services.calibration import active_deployment
-from apps.chains.services.chains import Actor, chain_create, chain_delete, chain_update
+from apps.chains.services.chains import Actor, chain_create, chain_delete, chain_update, definition_completed
+from apps.chains.services.deployment_requests import are_devices_connected
 from apps.chains.services.deployments import ChainBusyError, change_check, devices_follow, plan_check
 from apps.chains.services.places import Place
 from apps.chains.services.plans import plan_save
@@ -49,6 +52,7 @@ def managed_ensure(
     with _locked(chain__name=name, owner=owner) as row:
         if row is None and Chain.objects.filter(name=name).exists():
             raise StateConflictError(f"chain {name} already exists and is not managed by {owner}")
+        Chain.objects.filter(name=name).exclude(implied_params=[]).update(implied_params=[])
         if row and row.skips_site_chain != skips_site_chain:
             _skipping_set(row, definition, skips_site_chain)
         if row and row.plan_id and not row.error and _is_same(row.chain, definition):
@@ -123,6 +127,25 @@ def managed_reconcile() -> None:
 
     due = Q(pk__in=unsettled_chains().filter(error="").values("pk")) | Q(job_id__isnull=False)
     for_each(ManagedChain.objects.filter(due), advance, task="chains.reconcile")
+    outdated = ManagedChain.objects.filter(plan__isnull=False, error="").exclude(chain__implied_params=[])
+    for_each(outdated, _defaults_renew, task="chains.reconcile")
+
+
+def _defaults_renew(stale: ManagedChain) -> None:
+    """Give a chain today's defaults for what its owner left out, as the owner's next request would."""
+    with _locked(pk=stale.pk, plan__isnull=False) as row:
+        if row is None or not are_devices_connected(row.chain):
+            return
+        definition = definition_of(row.chain)
+        for nf in definition["nfs"]:
+            implied = {name for owner, name in row.chain.implied_params if owner == nf["name"]}
+            if has_drop_rules(nf["params"]):  # they might drop the replies
+                implied.discard(BOTH_DIRECTIONS)
+            nf["params"] = {name: value for name, value in nf["params"].items() if name not in implied}
+            if "is_mptcp_aware" in implied:
+                del nf["is_mptcp_aware"]
+        renewed = definition_completed(definition)
+        managed_ensure(definition=renewed, owner=row.owner, actor=None, skips_site_chain=row.skips_site_chain)
 
 
 def converge_run(job: JobHandle) -> dict[str, Any]:
