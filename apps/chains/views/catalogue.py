@@ -13,6 +13,7 @@ from apps.chains.formats.plan_json import WRITABLE_NAMES, profile_to_json
 from apps.chains.models import NfType
 from apps.chains.selectors import nf_type_data, nf_type_list
 from apps.chains.selectors.nf_reports import installed_types
+from apps.chains.services.nf_types import SERVICE_DEFAULT
 from apps.chains.views.graphs import Json
 from apps.chains.views.installed import load_errors_table, sources_of, status_of
 from apps.chains.views.words import FIELDS, FLAGS, STATES, action_html, fields_text, latency_text, lines_html
@@ -30,7 +31,7 @@ USE: Final = Choice(
 )
 # Until a user says what a type does, it may do anything.
 _NEW: Final = {
-    "service": {"mean_us": 20, "scv": 1},
+    "service": SERVICE_DEFAULT,
     "profile": profile_to_json(UNDECLARED) | {"drop_reads": list(FIELDS)},
 }
 

@@ -43,7 +43,6 @@ class ClusterConfigSerializer(ClusterSerializer):
     )
     prepares_relays = serializers.BooleanField(
         required=False,
-        initial=True,
         help_text="Whether the agents run the automatic relay without the portal, within about a second.",
     )
     probe_port = serializers.IntegerField(

@@ -1,11 +1,14 @@
 """Configuration sections for deployed clusters and their clients. Credentials are generated, and never exported."""
 
+from collections.abc import Mapping
+
+from django import forms
 from django.db.models import QuerySet
 from rest_framework import serializers
 
 from apps.cluster.api.deployments import ClusterClientSerializer, ClusterDeploymentSerializer
 from apps.cluster.engine.repairs import CARRIED_OUT
-from apps.cluster.models import Deployment, DeploymentClient
+from apps.cluster.models import Cluster, Deployment, DeploymentClient
 from apps.cluster.services.clusters import probe_port_set, probe_ports_free
 from apps.cluster.services.deployment_clients import client_issue, client_revoke, client_update
 from apps.cluster.services.deployments import ROLES, deployment_create, deployment_delete, deployment_update
@@ -27,7 +30,7 @@ class DeploymentConfigSerializer(ClusterDeploymentSerializer):
         help_text="As in cluster.clusters.",
     )
     prepares_relays = serializers.BooleanField(
-        source="cluster.prepares_relays", required=False, initial=True, help_text="As in cluster.clusters."
+        source="cluster.prepares_relays", required=False, help_text="As in cluster.clusters."
     )
     probe_port = serializers.IntegerField(required=False, help_text="As in cluster.clusters.")
 
@@ -93,6 +96,10 @@ class Deployments(Section):
     def delete(self, row: Deployment) -> None:
         """Stop the cluster, unless it is protected."""
         deployment_delete(deployment=row, actor=self.actor)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return the field whose default is the cluster's."""
+        return {"prepares_relays": forms.BooleanField(initial=Cluster().prepares_relays)}
 
     def page_of(self, row: Deployment) -> str:
         """Return its page."""
