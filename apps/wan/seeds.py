@@ -2,8 +2,9 @@
 
 from django.utils import timezone
 
-from apps.wan.models import SitePair
+from apps.wan.models import DIRECT_PROBE_INTERVAL_MS, SitePair
 from apps.wan.models.lan import LanSettings
+from apps.wan.selectors.bonding import BONDING_FIELDS
 from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, pair_save
 from apps.wan.services.samples import partitions_make
@@ -37,6 +38,8 @@ def seed_demo() -> None:
         has_fast_samples=True,
         # The demo's traffic, see ``specs.TRAFFIC``.
         class_matches=["voice=udp:5003", "interactive=tcp:5002", "bulk=tcp:5001", "backup=tcp:5004"],
+        # The demo shows the subnet map, so each flow stays on its subnet's link.
+        **dict.fromkeys(BONDING_FIELDS, False),
     )
     subnets = [Subnet(index, prefix, is_default=index == 1) for index, prefix in SUBNETS.items()]
     pair_save(pair=pair, links=links, subnets=subnets, actor=None)
@@ -44,8 +47,10 @@ def seed_demo() -> None:
 
 def demo_setup() -> bool:
     """Probe less often, unless a user has chosen the probe settings."""
-    shipped = SitePair()
-    unchanged = {"probe_interval_ms": shipped.probe_interval_ms, "probe_multiplier": shipped.probe_multiplier}
+    unchanged = {
+        "probe_interval_ms": DIRECT_PROBE_INTERVAL_MS,
+        "probe_multiplier": SitePair().probe_multiplier,
+    }
     if pair := SitePair.objects.filter(name=PAIR, **unchanged).first():
         pair.probe_interval_ms = DEMO_PROBE_INTERVAL_MS
         pair_save(pair=pair, actor=None)

@@ -22,12 +22,14 @@ HOSTS = {site: LANS[site][0].replace(".1/24", ".10") for site in SITES}
 PUBLIC = {"isp1": "198.51.100.18", "isp2": "198.51.100.34", "isp3": "198.51.100.50"}
 # Probing every 10 ms would take most of a core, and see failures on a busy machine.
 RELAXED = {"probe_interval_ms": 100, "hold_max_s": 1}
+# So that a scenario knows which link and provider a flow takes.
+UNBONDED = dict.fromkeys(("measures_rates", "spreads_flows", "proxies_ipv6", "internet_balances"), False)
 SHOP = Shop(*map(Host, ("b1-host", "b1-guest", "b1-camera", "hq-host", "web")))
 OTHER_BRANCH = Host("b2-host")
 
 
 def company(bed, environment=()):
-    """Both branches are added over REST with default settings. All hosts run ``echo`` and ``mirror``."""
+    """Both branches are added over REST, and have bonding off. All hosts run ``echo`` and ``mirror``."""
     operator = bed.operator
     _cable()
     bed.enrol("hq-gw", operator.add_site(name="hq", title="Headquarters"))
@@ -43,7 +45,7 @@ def company(bed, environment=()):
             ],
         }
         (added,) = operator.post("wan/branches", [branch])
-        operator.change_pair(site, **RELAXED)
+        operator.change_pair(site, **RELAXED, **UNBONDED)
         bed.enrol(f"{site}-gw", added["line"], *environment, *(with_numba() if site == "b1" else ()))
     for host in ("web", "hq-host", "b1-host", "b2-host"):
         bed.serve(host, "echo", "mirror")

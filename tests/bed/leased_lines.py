@@ -72,7 +72,12 @@ def inventory() -> dict[str, str]:
                 f"b2-{name},wan,b2-gw:wan{wan},hq-gw:wan{wan},{rate_bps},{40_000 + wan}"
                 for wan, (name, rate_bps) in enumerate(RATES_BPS.items(), 1)
             ]
-    pairs = ["name,gateway_a,gateway_b,remote_prefixes,links,virtual_subnets", pair_line("b2")]
+    # Like branch 1, it detects a failure in 30 ms, and each flow stays on its subnet's link.
+    settings = "probe_interval_ms,measures_rates,spreads_flows,proxies_ipv6,internet_balances"
+    pairs = [
+        f"name,gateway_a,gateway_b,remote_prefixes,links,virtual_subnets,{settings}",
+        f"{pair_line('b2')},10,no,no,no,no",
+    ]
     tables = {"sites": sites, "devices": devices, "interfaces": interfaces, "links": links}
     texts = {f"inventory/{name}": "\n".join(lines) for name, lines in tables.items()}
     return texts | {"wan/site-pairs": "\n".join(pairs)}

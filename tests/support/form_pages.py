@@ -18,11 +18,13 @@ class _Inputs(HTMLParser):
         given = dict(attributes)
         if tag == "input" and (given.get("type") != "checkbox" or "checked" in given):
             self.values.setdefault(given["name"], []).append(given.get("value", "on" * ("checked" in given)))
+        elif tag == "select" and "multiple" in given:
+            self.values[given["name"]] = []
         elif tag in ("select", "textarea"):
             self._name, self._is_first = given["name"], True
             self.values.setdefault(self._name, []).append("")
         elif tag == "option" and self._name and (self._is_first or "selected" in given):
-            self.values[self._name][-1], self._is_first = given["value"], False
+            self.values[self._name][-1], self._is_first = given.get("value", ""), False
 
     def handle_data(self, text):
         if self._name and self.lasttag == "textarea":

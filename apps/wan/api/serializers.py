@@ -18,6 +18,7 @@ from apps.wan.models import (
 )
 from apps.wan.selectors import active_faults, drill_data, failover_data, link_data, map_data
 from apps.wan.selectors.internet import provider_data
+from apps.wan.services.default_subnets import defaults_choose
 from apps.wan.services.pairs import EDITABLE, pair_fields
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
@@ -148,6 +149,14 @@ class SitePairSerializer(StrictModelSerializer):
     class Meta:
         model = SitePair
         fields = ("id", *EDITABLE, "links", "virtual_subnets")
+
+    def validate_virtual_subnets(self, given: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        """Give a new pair its default subnets."""
+        if self.instance is not None:
+            return given
+        subnets = [{"is_default": False, **subnet} for subnet in given]
+        defaults_choose(subnets, given)
+        return subnets
 
     def to_representation(self, instance: SitePair) -> dict[str, Any]:
         """Return what people edit, as the audit log shows it."""

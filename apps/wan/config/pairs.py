@@ -15,6 +15,7 @@ from apps.wan.formats.pair_spec import MAX_SUBNETS
 from apps.wan.forms import rows
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors.kernel_warnings import enabling_warnings, pair_needs
+from apps.wan.services.default_subnets import defaults_choose
 from apps.wan.services.pairs import pair_delete, pair_fields, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
 from apps.wan.specs.gateway import described_pairs
@@ -238,13 +239,7 @@ def subnets_complete(given: object, stored: Sequence[Data], links: Collection[An
     free = (index for index in count(1) if index not in taken)
     for subnet in subnets:
         subnet["index"] = subnet["index"] or next(free)
-    for is_ipv6 in (False, True):
-        _default_choose(
-            *(
-                [one for one in each if (":" in one["prefix"]) == is_ipv6]
-                for each in (subnets, wanted, stored)
-            )
-        )
+    defaults_choose(subnets, wanted, stored)
     return subnets
 
 
@@ -263,13 +258,3 @@ def _subnet(field: str, item: object) -> Data:
     if "is_default" in subnet:
         subnet["is_default"] = parse_flag(f"{field}.is_default", subnet["is_default"])
     return subnet
-
-
-def _default_choose(subnets: Sequence[Data], given: Sequence[Data], stored: Sequence[Data]) -> None:
-    """Set ``is_default`` where the document omits it. All arguments hold the subnets of one IP version."""
-    omitted = [subnet for subnet, fields in zip(subnets, given, strict=True) if "is_default" not in fields]
-    if any(fields.get("is_default") for fields in given):
-        for subnet in omitted:
-            subnet["is_default"] = False
-    elif omitted and not any(subnet["is_default"] for subnet in subnets):
-        omitted[0]["is_default"] = not stored or any(subnet["is_default"] for subnet in stored)

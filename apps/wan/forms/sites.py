@@ -125,12 +125,12 @@ class BranchForm(FirstSiteForm):
         required=False,
         choices=[("", "Local break-out"), (HEADQUARTERS, "Through the headquarters"), (OFF, "Off")],
     )
-    internet_fallback = SitePair._meta.get_field("internet_fallback").formfield(initial=True)
+    internet_fallback = SitePair._meta.get_field("internet_fallback").formfield()
 
     def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
         super().__init__(gateways, data)
         for name in BONDING_FIELDS:
-            self.fields[name] = SitePair._meta.get_field(name).formfield(initial=True)  # type: ignore[union-attr,assignment]
+            self.fields[name] = SitePair._meta.get_field(name).formfield()  # type: ignore[union-attr,assignment]
         by_name = {gateway.name: gateway for gateway in gateways}
         self.fields["headquarters"].choices = [(name, name) for name in by_name]  # type: ignore[attr-defined]
         chosen = by_name.get(str((data or {}).get("headquarters", "")), gateways[0])

@@ -33,6 +33,9 @@ from apps.wan.models.validators import (
 from apps.wan.models.validators import validate_bypass as validate_bypass  # migrations name it here
 from nfvportal.portal.inventory.models import Device, Link, Site
 
+DIRECT_PROBE_INTERVAL_MS = 10
+# The jitter of Internet paths causes false failovers at the interval that suits leased lines.
+INTERNET_PROBE_INTERVAL_MS = 50
 PREFIX_AS_INET = Cast("prefix", models.GenericIPAddressField())
 
 
@@ -88,9 +91,11 @@ class SitePair(InternetSettings, BondingSettings):
     )
     probe_interval_ms = models.FloatField(
         "probe interval (ms)",
-        default=10,
+        blank=True,
+        db_default=DIRECT_PROBE_INTERVAL_MS,  # saving a pair chooses the default by its links
         validators=[MinValueValidator(1), MaxValueValidator(1000)],
-        help_text="Raised automatically on gateways with many links.",
+        help_text=f"Default: {INTERNET_PROBE_INTERVAL_MS} with an Internet link, otherwise {DIRECT_PROBE_INTERVAL_MS}. "
+        "Raised automatically on gateways with many links.",
     )
     probe_multiplier = models.PositiveIntegerField(
         "detect multiplier",

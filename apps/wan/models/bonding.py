@@ -28,19 +28,19 @@ class BondingSettings(models.Model):
     )
     measures_rates = models.BooleanField(
         "measure link rates",
-        default=False,
+        default=True,
         db_default=False,
         help_text="QoS, reservations and steering follow what each link delivers, up to its bandwidth.",
     )
     spreads_flows = models.BooleanField(
         "spread flows",
-        default=False,
+        default=True,
         db_default=False,
         help_text="UDP and unproxied TCP flows use all unmetered links, each flow one. Calls are not spread.",
     )
     proxies_ipv6 = models.BooleanField(
         "proxy IPv6",
-        default=False,
+        default=True,
         db_default=False,
         help_text="Wherever the TCP proxy carries IPv4, it also carries IPv6.",
     )

@@ -68,7 +68,7 @@ class InternetSettings(models.Model):
     )
     internet_balances = models.BooleanField(
         "balance break-out",
-        default=False,
+        default=True,
         db_default=False,
         help_text="Distribute the hosts over the unmetered providers. Each host keeps one public address.",
     )

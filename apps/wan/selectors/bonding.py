@@ -1,4 +1,4 @@
-"""The settings with which a site pair gets the most from its links. The form for a new branch preselects them."""
+"""The settings with which a site pair gets the most from its links. A new pair has them."""
 
 from typing import Final
 

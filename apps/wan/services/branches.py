@@ -18,8 +18,6 @@ from nfvportal.portal.inventory.selectors import free_tunnel_ports
 from nfvportal.portal.inventory.services import Actor, entity_save
 
 GATEWAY = "wan.gateway"
-# The jitter of Internet paths causes false failovers at the default interval, which suits leased lines.
-INTERNET_PROBE_INTERVAL_MS = 50
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,8 +121,6 @@ def _branch_create(
         remote_prefixes=list(remote_networks),
         **(settings or {}),
     )
-    if any(uplink.over for uplink in uplinks):
-        pair.probe_interval_ms = INTERNET_PROBE_INTERVAL_MS
     defaults = {*of_version(4, networks)[:1], *of_version(6, networks)[:1]}
     subnets = [Subnet(number, prefix, prefix in defaults) for number, prefix in enumerate(networks, 1)]
     return pair_save(pair=pair, links=links, subnets=subnets, actor=actor)

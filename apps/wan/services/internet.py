@@ -11,7 +11,7 @@ from apps.wan.engine.addresses import EVERYWHERE
 from apps.wan.engine.internet_policy import LOCAL, MODES, OFF, UNMANAGED
 from apps.wan.engine.provider_health import STATES
 from apps.wan.engine.provider_quality import IMPAIRMENTS
-from apps.wan.models import SitePair, WanLink
+from apps.wan.models import DIRECT_PROBE_INTERVAL_MS, INTERNET_PROBE_INTERVAL_MS, SitePair, WanLink
 from apps.wan.services.announcements import announce_pairs
 from apps.wan.services.reports import known_links, listed_rows
 from apps.wan.services.rows import NAME
@@ -38,12 +38,19 @@ PROVIDER: Final = Batch(
 )
 
 
+def default_probe_interval_ms(links: Sequence[Link]) -> int:
+    """Return the probe interval of a pair with these links that sets none."""
+    return INTERNET_PROBE_INTERVAL_MS if any(map(is_internet_link, links)) else DIRECT_PROBE_INTERVAL_MS
+
+
 def internet_clean(pair: SitePair, links: Sequence[Link]) -> None:
-    """Fill in a missing mode, and reject settings that cannot work. At most one query for a new pair.
+    """Fill in a missing mode and probe interval, and reject settings that cannot work. One query for a new pair.
 
     Raises:
         InvalidInputError: names the field.
     """
+    if not isinstance(pair.probe_interval_ms, int | float):
+        pair.probe_interval_ms = default_probe_interval_ms(links)
     has_uplink = any(map(is_internet_link, links))
     pairs, gateway = SitePair.objects.order_by(), pair.gateway_a_id
     if not pair.internet_access and pair.pk:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from apps.wan.engine.pair_verdict import WORKING
+from tests.bed.internet import UNBONDED
 from tests.bed.traffic import TRAFFIC
 from tests.external.vm.images import Image
 from tests.external.vm.machine import Machine
@@ -63,7 +64,7 @@ class Branch:
         )
         (added,) = admin.post("/api/v1/wan/branches/", [SITE])
         self.command: str = added["line"]
-        self.change(internet_targets=[WEB], **PATIENT_PROBING)
+        self.change(internet_targets=[WEB], **PATIENT_PROBING, **UNBONDED)
         for space in (network.host, network.hqhost, network.internet):
             space.start(f"{sys.executable} {TRAFFIC} mirror", "mirror")
         self.gateway: Machine = network.boot("gateway", image)

@@ -1,6 +1,4 @@
-"""The settings that use several links together: defaults, hints, and what the gateways get."""
-
-import re
+"""The settings that use several links together: hints, and what the gateways get."""
 
 import pytest
 
@@ -13,11 +11,9 @@ from tests.support.people import session_client
 pytestmark = pytest.mark.django_db
 
 
-def test_a_new_branch_has_them_and_an_existing_pair_gets_hints(pair):
+def test_a_pair_without_them_gets_hints(pair):
     admin = session_client("admin")
-    form = admin.get("/wan/sites/add/").content.decode()
-    assert all(re.search(rf'name="{name}"[^>]* checked', form) for name in BONDING_FIELDS)
-    assert not any(getattr(pair, name) for name in BONDING_FIELDS)
+    SitePair.objects.update(**dict.fromkeys(BONDING_FIELDS, False))
     assert "Spread flows lets UDP" in admin.get(f"/sites/{pair.gateway_a.site_id}/wan/").content.decode()
     SitePair.objects.update(**dict.fromkeys(BONDING_FIELDS, True))
     assert (

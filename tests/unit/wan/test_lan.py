@@ -69,7 +69,6 @@ def test_scripts_get_no_fallback_and_no_usage_records(admin):
     assert admin.post("/api/v1/wan/branches/", [body], content_type="application/json").status_code == 201
     assert not SitePair.objects.get(name="old").internet_fallback
     assert "lan" not in gateway_spec(device("old-gw"))
-    assert re.search(r'name="internet_fallback"[^>]* checked', admin.get("/wan/sites/add/").content.decode())
     add(admin, "networks", gateway="old-gw", name="lan", interface="lan0", address="10.13.1.1/24")
     assert list(pairs_of("old-gw")["old"].subnets.values()) == ["10.13.1.0/24"]
 

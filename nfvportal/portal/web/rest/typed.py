@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from django.core.exceptions import ValidationError
+from django.db.models import Expression
 from rest_framework import serializers
 
 from nfvportal.common.errors import InvalidInputError
@@ -35,7 +36,8 @@ def model_default(field: Any) -> Any:
     """Return the default of the column behind a field; ``None`` if there is none."""
     model = getattr(getattr(field.parent, "Meta", None), "model", None)
     columns = model._meta.fields if model else ()
-    return next((each.get_default() for each in columns if each.name == field.source), None)
+    default = next((each.get_default() for each in columns if each.name == field.source), None)
+    return None if isinstance(default, Expression) else default
 
 
 def _typed(name: str, field: Any, value: Any) -> Any:

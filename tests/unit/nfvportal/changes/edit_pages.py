@@ -6,6 +6,20 @@ from tests.support.form_pages import FormPage
 from tests.support.people import session_client
 
 SHOP = "/wan/gateways/shop-gw"
+# Where the address is not the section's name.
+ROUTES = {
+    **{name: f"inventory/{name}" for name in ("sites", "devices", "interfaces", "links")},
+    "recipients": "notifications/recipients",
+    "maintenance_windows": "notifications/maintenance-windows",
+    "netbox_sources": "netbox/sources",
+    "automation_rules": "automation/rules",
+    "wan.standby_gateways": "wan/standbys",
+    "cluster.route_protections": "cluster/clusters/{pk}/protection",
+}
+
+
+def rest_path(section):
+    return f"/api/v1/{ROUTES.get(section, section.replace('.', '/').replace('_', '-'))}/"
 
 
 def revert_page(client, row=None):

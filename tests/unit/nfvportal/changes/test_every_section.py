@@ -21,7 +21,7 @@ from nfvportal.portal.inventory.seeds import seed_demo
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
-from tests.unit.nfvportal.changes.edit_pages import restricted, revert_page
+from tests.unit.nfvportal.changes.edit_pages import rest_path, restricted, revert_page
 from tests.unit.nfvportal.plugins import filled_apps as filled
 from tests.unit.nfvportal.route_rules import BY_SITE, REST
 
@@ -59,16 +59,6 @@ CASES = {
     "cluster.clients": ("", "allows_nfs", [], None),
     "cluster.route_protections": ("control", "extra_ms", 30, 40),
     "slices.slices": ("meters", "title", "A", "B"),
-}
-# Where the address is not the section's name.
-ROUTES = {
-    **{name: f"inventory/{name}" for name in ("sites", "devices", "interfaces", "links")},
-    "recipients": "notifications/recipients",
-    "maintenance_windows": "notifications/maintenance-windows",
-    "netbox_sources": "netbox/sources",
-    "automation_rules": "automation/rules",
-    "wan.standby_gateways": "wan/standbys",
-    "cluster.route_protections": "cluster/clusters/{pk}/protection",
 }
 
 
@@ -180,7 +170,7 @@ def test_each_change_deletion_and_creation_is_reverted(db, tmp_path, subtests):
 @pytest.mark.parametrize("name", [name for name in registry().config_sections if name != "users"])
 def test_a_section_has_the_rights_of_its_rest_routes(name):
     section = section_named(name, None)
-    path = f"/api/v1/{ROUTES.get(name, name.replace('.', '/').replace('_', '-'))}/"
+    path = rest_path(name)
     written = f"{path}{{device}}/" if list(REST[path]) == ["GET"] else path
     method = "POST" if "POST" in REST[written] else "PUT"
     assert (section.reads, section.writes) == (REST[path]["GET"].role, REST[written][method].role)
