@@ -22,6 +22,7 @@ from nfvportal.plugins import (
     NavItem,
     Periodic,
     Retention,
+    SafeValues,
     Setting,
     Topic,
     UserRole,
@@ -445,6 +446,11 @@ MANIFEST = AppManifest(
         "wan.port_forwards": "apps.wan.config.lan:PortForwards",
         "wan.zone_policies": "apps.wan.config.lan:ZonePolicies",
         "wan.lan_settings": "apps.wan.config.lan:Settings",
+    },
+    safe_values={
+        "wan.defaults_0_13": SafeValues(
+            "wan.site_pairs", "apps.wan.config.safe_values:of_pair", audit_action="wan.pair_update"
+        )
     },
     config_exempt={
         "wan.Drill": "a failover test runs once",

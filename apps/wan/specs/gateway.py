@@ -45,6 +45,7 @@ from apps.wan.formats.pair_spec import (
 from apps.wan.mapping import drained_of, idle_s_of, mapping_from_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, LanNetwork, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.diagnoses import pending_diagnoses
+from apps.wan.specs.held_peers import held_intervals_ms, probe_for_held
 from apps.wan.specs.internet import class_matches, internet_policy, needs_proxy, proxy_bypass
 from apps.wan.specs.lan import LanSpecs
 from apps.wan.specs.reservations import reservation_specs
@@ -110,7 +111,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     running = Drill.objects.filter(state=DrillState.RUNNING).select_related("wan_link__link")
     drills = {drill.wan_link.pair_id: drill for drill in running}
     counts, interfaces = link_counts(set(pairs_at)), interfaces_of(pairs)
-    diagnoses = pending_diagnoses(devices)
+    diagnoses, held_ms = pending_diagnoses(devices), held_intervals_ms(pairs)
     doubled = {each.gateway_id for each in standbys}
     routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
     lans = LanSpecs({first.pk for first in firsts}, routing.networks, doubled)
@@ -122,6 +123,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             return AskedPair(pair.pk, pair.name, problem=str(error))
         spec = replace(
             spec,
+            probe=probe_for_held(spec.probe, held_ms.get(pair.pk)),
             proxy=_proxy_spec(pair, spec.side, interfaces),
             drill=_drill_spec(drills[pair.pk], device) if pair.pk in drills else None,
             has_twin_peer=pair.gateway_b_id != first.pk and pair.gateway_b_id in doubled,

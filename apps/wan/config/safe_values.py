@@ -1,0 +1,60 @@
+"""The safe values that an upgrade gives to stored site pairs."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from apps.wan.models import SitePair
+from apps.wan.models.lan import LanReport
+from apps.wan.services.internet import default_probe_interval_ms
+from apps.wan.services.pairs import alternatives_of
+from apps.wan.specs.internet import falls_back
+from nfvportal.portal.config.section import Data
+from nfvportal.portal.config.upgrade.values import History, SafeValue
+from nfvportal.portal.interfaces.catalogue import is_provided
+from nfvportal.portal.interfaces.contract import Caller
+from nfvportal.portal.interfaces.services import query_run
+
+# What pairs got before 0.13, whatever their links, unless they came from the branch form or the branch list.
+_FORMER_INTERVAL_MS: Final = 10
+_SKIPS: Final = "While no headquarters is reachable, local fallback skips its service chain."
+
+
+def of_pair(pair: SitePair, stored: Data, history: History) -> Iterator[SafeValue]:
+    """Yield the probe interval that suits the links, and turn off a local fallback that was only preselected."""
+    interval_ms = default_probe_interval_ms([row.link for row in pair.links.all()])
+    is_too_fast = pair.probe_interval_ms == _FORMER_INTERVAL_MS != interval_ms
+    if is_too_fast and not history.was_chosen("probe_interval_ms"):
+        yield SafeValue({"probe_interval_ms": interval_ms})
+    if pair.internet_fallback and not history.was_chosen(
+        "internet_fallback", preselected=True, default=False
+    ):
+        yield from _without_fallback(pair)
+
+
+def _without_fallback(pair: SitePair) -> Iterator[SafeValue]:
+    others, off = alternatives_of(pair), {"internet_fallback": False}
+    if any(other.pk < pair.pk for other in others):
+        return  # it has copied the setting from the branch's first pair, and follows that
+    if not falls_back(pair):
+        yield SafeValue(off)  # it would take effect unasked with another mode
+        return
+    chained = _sites_with_chains()
+    if chained.isdisjoint(each.gateway_b.site.name for each in (pair, *others)):
+        return
+    if LanReport.objects.filter(gateway=pair.gateway_a_id, headquarters__is_fallback=True).exists():
+        yield SafeValue(
+            off, f"{_SKIPS} It was in use during the upgrade: turning it off may cut off the branch."
+        )
+    elif pair.gateway_a.site.name in chained:
+        risk = (
+            "Keep it if the branch's own chain is enough; without it, the branch has no Internet access then."
+        )
+        yield SafeValue(off, f"{_SKIPS} {risk}")
+    else:
+        yield SafeValue(off)
+
+
+def _sites_with_chains() -> set[str]:
+    if not is_provided("chains.status"):
+        return set()
+    return {chain["site"] for chain in query_run("chains.status", {}, Caller.system("wan"))["chains"]}
