@@ -115,6 +115,12 @@ class WholePortal:
         self.spawn(*arguments, **settings)
         assert self.wait_ready(), f"the portal did not start:\n{self.output()}"
 
+    def upgrade(self, *arguments: str) -> None:
+        """Replace the portal of an earlier release with the checkout's, on the same data and port."""
+        self.stop()
+        self._cwd = CHECKOUT
+        self.start(*arguments, "--port", self.url.rstrip("/").rpartition(":")[2])
+
     def stop(self) -> None:
         self.commands.end()
         if self.process:
@@ -245,7 +251,7 @@ def _slower_branch(folder: Path, rate_ratio: float) -> str:
 
 @contextlib.contextmanager
 def whole_portal(
-    *arguments: str, rate_ratio: float = 1.0, has_disk: bool = False, **settings: str
+    *arguments: str, rate_ratio: float = 1.0, has_disk: bool = False, source: Path = CHECKOUT, **settings: str
 ) -> Iterator[WholePortal]:
     """Yield a new, running portal, whose database has its tables already.
 
@@ -253,14 +259,17 @@ def whole_portal(
         arguments: of ``up``. The default is a lab of the topology ``branch``.
         rate_ratio: of that topology's links. Slower ones need less CPU time.
         has_disk: whether the state directory is a disk of its own, for ``full_disk``. Only root can make one.
+        source: the checkout, or the source tree of an earlier release, which makes its own tables.
     """
     with portal_folder() as folder:
         if "--topology" not in arguments:
             topology = "branch" if rate_ratio == 1.0 else _slower_branch(folder, rate_ratio)
             arguments = (*arguments, "--topology", topology)
         program = (*_own_disk(folder / "state"), *MANAGE) if has_disk else MANAGE
-        with WholePortal(folder, program=program, environment=portal_environment(**settings)) as portal:
-            if not has_disk:
+        with WholePortal(
+            folder, program=program, cwd=source, environment=portal_environment(**settings)
+        ) as portal:
+            if not has_disk and source == CHECKOUT:
                 portal.paths.make_directories()
                 tables_copy(postgres_plan(portal.paths, {}))
             portal.start(*arguments)
