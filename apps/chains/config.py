@@ -146,6 +146,7 @@ class AttachmentPoints(Section):
     address_fields = ("variables", "server_prefixes")
     manual = "chains/guide.md#add-the-attachment-point"
     fixed = ("device",)
+    form = "apps.chains.forms:AttachmentSectionForm"
     port_fields = ("lan_interface", "wan_interface", "other_interfaces")
     steps = (
         Step("Interfaces", ["device", "mode", "lan_interface", "wan_interface"]),

@@ -1,6 +1,7 @@
 """Forms that add attachment points and chain servers, and that roll a chain out."""
 
 from collections.abc import Sequence
+from copy import deepcopy
 from typing import Any
 from urllib.parse import urlencode
 
@@ -18,6 +19,7 @@ from apps.chains.services.attachments import (
     roles_remove,
 )
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
+from nfvportal.portal.config.changes.forms import SectionForm
 from nfvportal.portal.inventory.guided_form import (
     Added,
     GuidedForm,
@@ -195,6 +197,20 @@ class AttachmentForm(GuidedForm):
                 "Create the chain",
             )
         return Added(f"Attachment point {device.name} saved", [device], url, label, notes)
+
+
+class AttachmentSectionForm(SectionForm):
+    """The form under Settings. The mode and the interfaces of a new attachment point depend on its device."""
+
+    def extend(self) -> None:
+        """Leave them empty, so that the service chooses them."""
+        if self.row is not None:
+            return
+        own = AttachmentForm.base_fields
+        self.fields["mode"] = deepcopy(own["mode"])
+        for name in ("mode", "lan_interface", "wan_interface"):
+            self.fields[name].initial = self.preset.get(name, "")
+            self.fields[name].help_text = own[name].help_text
 
 
 def _device(data: dict[str, Any], roles: Sequence[str], actor: Actor) -> Device:

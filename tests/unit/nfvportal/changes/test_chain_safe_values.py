@@ -118,8 +118,12 @@ def fix(admin):
     assert not undecided_alarms()
 
 
-def test_a_new_attachment_point_inspects_all_networks_of_a_gateway():
-    attach()
+@pytest.mark.parametrize("is_from_page", [False, True])
+def test_a_new_attachment_point_inspects_all_networks_of_a_gateway(admin, is_from_page):
+    if is_from_page:
+        FormPage(admin, f"/config/objects/chains.attachment_points/add/?device={GATEWAY}").save()
+    else:
+        attach()
     spec = desired_spec(GATEWAY, "chains.classifier")
     assert (spec["mode"], spec["on_failure"]) == ("routed", "closed")
     assert [spec["ingress"], *spec["other_ingress"]] == ["lan0", "lan1"]
