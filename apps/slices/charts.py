@@ -61,6 +61,11 @@ def objective_tiles(request: Json, reading: Reading, history: Sequence[Sequence[
             [
                 Metric("Objective", percent_text(request["loss_ratio"])),
                 Metric("Measured", percent_text(reading.loss_ratio)),
+                *(
+                    [Metric("Dropped by functions", percent_text(reading.drop_ratio))]
+                    if reading.drop_ratio
+                    else []
+                ),
             ],
             chart("Round trip", "%", 3, 100),
         ),

@@ -61,6 +61,7 @@ _STATUS = {
         for name in ("p50", "p95", "p99")
     },
     "loss_ratio": Field("number", "Share of lost packets. Drops by an NF are not loss.", is_optional=True),
+    "drop_ratio": Field("number", "Share of the packets that an NF dropped.", is_optional=True),
 }
 
 EVENTS = {

@@ -108,4 +108,5 @@ def _measurements(samples: Sequence[LatencySample]) -> dict[str, float | None]:
         "rate_pps": fmean(rates) if rates else None,
         **{f"latency_{name}_ms": median(us) / 1000 if us else None for name, us in latencies_us.items()},
         "loss_ratio": lost / total if total else None,
+        "drop_ratio": growth("dropped") / total if total else None,
     }

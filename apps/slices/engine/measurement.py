@@ -15,7 +15,10 @@ FULL_RATIO: Final = 0.95
 
 @dataclass(slots=True)
 class Reading:
-    """The last seconds of a slice. Rates are towards the destination, unless reverse; ``misses`` is by objective."""
+    """The last seconds of a slice. Rates are towards the destination, unless reverse; ``misses`` is by objective.
+
+    ``drop_ratio`` is what its functions dropped on purpose. That is no loss, unless nothing else is left.
+    """
 
     verdict: str = "inactive"
     links: list[str] = field(default_factory=list)
@@ -25,6 +28,7 @@ class Reading:
     reverse_rate_bps: int | None = None
     granted_bps: int | None = None
     misses: dict[str, str] = field(default_factory=dict)
+    drop_ratio: float | None = None
 
 
 def probe_counts(probes: Json) -> Counter[str]:
@@ -79,6 +83,7 @@ def reading_of(request: Json, plan: Json, reservations: Mapping[str, Json], chai
             (each["granted_bps"] for each in forward if each["granted_bps"] is not None), default=None
         ),
         misses=_faults(legs, chain),
+        drop_ratio=chain.get("drop_ratio"),
     )
     quality = _quality_misses(request, reading)
     is_full = any(
@@ -87,6 +92,9 @@ def reading_of(request: Json, plan: Json, reservations: Mapping[str, Json], chai
     )
     if reading.loss_ratio == 1:
         reading.misses["loss"] = "No probe gets through."
+    elif reading.drop_ratio == 1:  # the probes do not pass the functions
+        reading.loss_ratio = 1
+        reading.misses["loss"] = "Its functions drop all its traffic."
     elif not is_full:
         reading.misses |= quality
     if reading.misses:

@@ -38,6 +38,7 @@ def slices_assure() -> None:
         for each in _record(reservations, chains or {}, now_s)
         if now_s - (each.missed_since_s or now_s) >= REPLAN_AFTER_S
         and now_s - each.replanned_at_s >= REPLAN_EVERY_S
+        and each.reading["drop_ratio"] != 1  # its functions would do the same on any path
     ]
     for each in sorted(due, key=lambda each: -each.slice.priority)[:REPLANS_PER_RUN]:
         Assurance.objects.filter(pk=each.pk).update(replanned_at_s=now_s, replan_result=_replan(each))

@@ -1,15 +1,22 @@
 """Verdicts, alarms, monthly totals and re-planning, from the gateways' reports."""
 
+import time
+
 import pytest
 from django.db.models import F
 
+from apps.chains.models import Chain
+from apps.chains.tasks import ingest_classifier_samples
 from apps.slices.engine.measurement import latency_ms, loss_ratio
 from apps.slices.models import Assurance
 from apps.slices.selectors import slice_list, slice_metrics, slice_months, slice_status
 from apps.slices.services.assurance import slices_assure
 from apps.slices.services.network import query
 from nfvportal.portal.alarms.models import Alarm
-from tests.unit.slices.network import booked, create, settle
+from nfvportal.portal.inventory.models import Device
+from tests.support.chains import classifier_columns, deployed
+from tests.support.people import session_client
+from tests.unit.slices.network import MONITOR, booked, create, settle
 
 pytestmark = pytest.mark.django_db
 
@@ -47,6 +54,23 @@ def test_verdicts_and_alarms(network, columns, verdict, kinds):
     assert measure(**columns).verdict == verdict
     assert alarms() == [(kind, "s1") for kind in kinds]
     assert next(slice_metrics()).samples[0].value == (verdict != "missed")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("dropped", "verdict", "loss"), [(100, "missed", 1), (40, "met", 0)])
+def test_what_its_functions_drop_is_reported(box, dropped, verdict, loss):
+    create(functions=MONITOR)
+    chain = Chain.objects.get(name="slice-s1")
+    live = deployed(chain, chain.managed.plan)
+    for second in (0, 1):
+        counts = {"dropped": [second * dropped], "out": [second * (100 - dropped)]}
+        columns = classifier_columns(live, time.time() + second, second * 100, **counts)
+        ingest_classifier_samples(Device.objects.get(name="box").pk, columns)
+    measure()
+    reading = measure(31)
+    assert (reading.verdict, reading.loss_ratio, reading.drop_ratio) == (verdict, loss, dropped / 100)
+    assert Assurance.objects.get().replan_result == ""
+    assert "Dropped by functions" in session_client("viewer").get("/slices/s1/").text
 
 
 def test_a_month_counts_each_probe_once_and_gaps_as_unknown(network):
