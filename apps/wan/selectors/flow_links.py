@@ -2,17 +2,19 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import timedelta
-from socket import IPPROTO_TCP
+from socket import IPPROTO_TCP, IPPROTO_UDP
 from typing import Any, Final, NamedTuple
 
 from django.db.models import QuerySet
 from django.utils import timezone
 
 from apps.wan.engine.addresses import is_within
+from apps.wan.engine.site_prefixes import is_default_route
 from apps.wan.engine.traffic_classes import OTHER
 from apps.wan.mapping import at_work
 from apps.wan.models import SitePair, SubflowLink, VirtualSubnet, prefix_overlaps
 from apps.wan.specs.gateway import described_pairs
+from apps.wan.specs.internet import needs_proxy
 from nfvportal.portal.inventory.models import DeviceStatus
 
 # Later, the ports may belong to another connection.
@@ -68,7 +70,8 @@ def _locate(
         place = {"site": pair.gateway_a.site.name, "pair": pair.name}
         if seen:
             return {**place, "link": observed[pair.pk, ends], "source": "observed"}
-        link = _only_link(pair, crossed[pair], is_tcp)
+        is_spread = _is_spread(pair, crossed[pair], ends, flow["proto"])
+        link = None if is_spread else _only_link(pair, crossed[pair])
         return {**place, "link": link, "source": "routing"} if link else place
     return {}
 
@@ -85,7 +88,18 @@ def _containing(prefixes: Iterable[str], address: str) -> str:
     return next((prefix for prefix in prefixes if is_within(address, prefix)), "")
 
 
-def _only_link(pair: SitePair, index: int, is_tcp: bool) -> str | None:
+def _is_spread(pair: SitePair, index: int, ends: _Ends, protocol: int) -> bool:
+    """Whether the gateway may choose a link for each such flow, or use several."""
+    if len(pair.links.all()) == 1 or protocol not in (IPPROTO_TCP, IPPROTO_UDP):
+        return False
+    if pair.spreads_flows and any(row.index == index and row.is_single_path for row in pair.subnets.all()):
+        return True
+    sites = [prefix for prefix in pair.remote_prefixes if not is_default_route(prefix)]
+    is_proxied = pair.has_tcp_proxy if _containing(sites, ends.remote) else needs_proxy(pair)
+    return protocol == IPPROTO_TCP and (is_proxied or pair.has_disjoint_paths)
+
+
+def _only_link(pair: SitePair, index: int) -> str | None:
     """Return the link of a virtual subnet, unless the gateway could be routing one of its flows differently."""
     link = (pair.riding or {}).get(str(index))
     states = {
@@ -97,9 +111,8 @@ def _only_link(pair: SitePair, index: int, is_tcp: bool) -> str | None:
     # In the other states, subnets move faster than the portal's map follows.
     is_settled = states.get(link or "") == "up" and set(states.values()) <= {"up", "down"}
     is_online = at_work(pair.gateway_a).status == DeviceStatus.ONLINE
-    is_spread = is_tcp and (pair.has_tcp_proxy or pair.has_disjoint_paths)
     # The class can depend on the DSCP, which a 5-tuple lacks.
     classes = [*pair.traffic_classes, OTHER] if pair.traffic_classes else []
     is_steered = any(link in pair.avoids_of(name) for name in classes)
-    is_steered |= bool(pair.reservations.all())
-    return link if is_settled and is_online and not is_spread and not is_steered else None
+    is_steered |= bool(pair.reservations.all() or pair.class_limits)
+    return link if is_settled and is_online and not is_steered else None

@@ -88,6 +88,20 @@ def test_uncertain_link_is_unknown_until_the_branch_gateway_reports_it(change):
     assert links_of(FLOW, REPLY) == [("lte", "observed")] * 2
 
 
+@pytest.mark.parametrize("protocol", [6, 17])
+def test_a_flow_that_may_be_spread_has_no_certain_link(protocol):
+    ordinary = {**FLOW, "src": "10.1.1.10", "proto": protocol}
+    SitePair.objects.update(spreads_flows=False)
+    assert links_of(ordinary) == [("fiber", "routing")]
+    SitePair.objects.update(spreads_flows=True)
+    assert links_of(ordinary, FLOW) == [(None, "unknown"), ("dsl", "routing")]
+
+
+def test_proxied_internet_traffic_has_no_certain_link():
+    SitePair.objects.update(internet_access="headquarters", remote_prefixes=["10.2.0.0/24", "0.0.0.0/0"])
+    assert links_of({**FLOW, "dst": "192.0.2.77"}, FLOW) == [(None, "unknown"), ("dsl", "routing")]
+
+
 def test_disjoint_paths_reach_the_gateways_and_the_page(pair):
     SitePair.objects.update(has_disjoint_paths=True)
     assert [spec(name).has_disjoint_paths for name in ("gw-a", "gw-b")] == [True, True]
