@@ -6,6 +6,7 @@ from typing import Final
 from apps.wan.models import GatewayRouting, SitePair
 from apps.wan.services.pairs import alternatives_of, pair_save
 from apps.wan.services.routing import routing_save
+from apps.wan.specs.gateway import interfaces_of, proxy_addresses
 from apps.wan.specs.internet import is_internet_link
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.bulk import bulk_changes
@@ -16,7 +17,7 @@ from nfvportal.portal.inventory.services import Actor, entity_save
 _COPIED: Final = (
     *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
     *("tcp_bypass", "traffic_classes", "class_matches", "class_limits", "call_copies", "has_disjoint_paths"),
-    *("has_fast_samples", "measures_rates", "spreads_flows", "proxies_ipv6"),
+    *("has_tcp_proxy", "has_fast_samples", "measures_rates", "spreads_flows", "proxies_ipv6"),
 )
 _COPIED_OF_LINKS: Final = ("kind", "capacity_bps", "upload_bps", "provider", "cost_per_gb", "monthly_gb")
 
@@ -68,6 +69,7 @@ def headquarters_add(
             class_avoids=[f"{name}={links[link].name}" for name, _, link in avoids if link in links],
             **{name: getattr(first, name) for name in _COPIED},
         )
+        pair.has_tcp_proxy = pair.has_tcp_proxy and _can_proxy(pair, first)
         try:
             return pair_save(pair=pair, links=list(links.values()), actor=actor)
         except InvalidInputError as error:
@@ -75,6 +77,15 @@ def headquarters_add(
                 raise
             limit = f"the branch's network {error.limit.partition(';')[0]}; renumber one of them"
             raise InvalidInputError("endpoint", limit) from error
+
+
+def _can_proxy(pair: SitePair, first: SitePair) -> bool:
+    """Whether the backup has an address for the TCP proxy. One without it is still better than no backup."""
+    try:
+        proxy_addresses(pair, [row.prefix for row in first.subnets.all()], interfaces_of([pair]))
+    except InvalidInputError:
+        return False
+    return True
 
 
 def _routing_copy(first: SitePair, endpoint: Interface, actor: Actor) -> None:
