@@ -14,7 +14,10 @@ LINK_STATES: tuple[LinkStateName, ...] = get_args(LinkStateName)
 
 
 class LinkMeasurement(TypedDict):
-    """A sample or a summary of ``interval_s``. ``goodput_bps`` is the rate of the busier direction."""
+    """A sample or a summary of ``interval_s``. ``goodput_bps`` is the rate of the busier direction.
+
+    ``high_loss_ratio`` is the mean loss of about 10 s, while that is high enough to show the link as lossy.
+    """
 
     name: str
     at_s: float
@@ -25,6 +28,7 @@ class LinkMeasurement(TypedDict):
     rtt_ms: float | None
     jitter_ms: float | None
     loss_ratio: float | None
+    high_loss_ratio: float | None
 
 
 class LinkGoodput(TypedDict):
@@ -109,6 +113,7 @@ class LinkData(TypedDict, total=False):
     rtt_ms: float | None
     jitter_ms: float | None
     loss_ratio: float | None
+    high_loss_ratio: float | None
 
 
 class SubnetData(TypedDict):

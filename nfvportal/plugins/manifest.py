@@ -532,6 +532,7 @@ class AppManifest:
     config_groups: Mapping[str, Sequence[str]] = field(default_factory=dict)
     safe_values: Mapping[str, SafeValues] = field(default_factory=dict)
     home_prefixes: str = ""
+    site_faults: str = ""
 
     @property
     def unchecked(self) -> list[str]:

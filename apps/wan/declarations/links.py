@@ -78,6 +78,19 @@ EVENTS: Final = {
         data={"pair": _OPTIONAL_PAIR},
         owner=_GATEWAY,
     ),
+    "wan.peer_forwarding": EventType(
+        "Peer still forwarding",
+        "{device} receives no probes for {pair}, but its peer replies to pings. The peer's agent may have stopped.",
+        data={"pair": _PAIR},
+        owner=_GATEWAY,
+    ),
+    "wan.peer_not_forwarding": EventType(
+        "Peer no longer forwarding",
+        "The peer of {device} in {pair} no longer replies to pings either.",
+        severity="warning",
+        data={"pair": _PAIR},
+        owner=_GATEWAY,
+    ),
     "wan.headquarters_changed": EventType(
         "Headquarters changed",
         "{device} now uses the headquarters of site pair {active}; Internet access is {internet}.",

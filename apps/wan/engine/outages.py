@@ -7,6 +7,8 @@ A gateway that runs reports that it receives no probes, at the latest when it re
 | both | the branch's providers; the headquarters, if a report is excused |
 | only the branch | the headquarters was off |
 | only the headquarters | the branch's gateway was off. Until the branch is back, that is not known. |
+
+The time in which a gateway's pings show that its peer still forwards is no outage, whoever else reports it.
 """
 
 from collections import Counter
@@ -25,12 +27,13 @@ RESTART_S: Final = 30.0
 
 
 class Loss(NamedTuple):
-    """One gateway's report. ``ended_s`` is infinite while it lasts."""
+    """One gateway's report. ``ended_s`` is infinite while it lasts. The peer forwarded until ``forwarded_until_s``."""
 
     is_branch: bool
     began_s: float
     ended_s: float
     is_excused: bool = False
+    forwarded_until_s: float = -inf
 
 
 class Outage(NamedTuple):
@@ -62,6 +65,7 @@ def _outages(episode: Sequence[Loss], now_s: float) -> Iterator[Outage]:
         [(each.began_s, min(each.ended_s, now_s)) for each in episode if each.is_branch == side]
         for side in (True, False)
     )
+    forwarded = [(each.began_s, min(each.ended_s, each.forwarded_until_s)) for each in episode]
     is_excused, is_open = (
         any(each.is_excused for each in episode),
         any(each.ended_s == inf for each in episode),
@@ -82,7 +86,9 @@ def _outages(episode: Sequence[Loss], now_s: float) -> Iterator[Outage]:
     for cause, own in parts:
         for start_s, end_s in own:
             spans.setdefault(cause if end_s - start_s >= RESTART_S else main, []).append((start_s, end_s))
-    yield from sorted(Outage(*span, cause) for cause, own in spans.items() for span in merged(own))
+    yield from sorted(
+        Outage(*span, cause) for cause, own in spans.items() for span in without(own, forwarded)
+    )
 
 
 def site_downtime(pairs: Mapping[str, tuple[Sequence[Span], Sequence[Outage]]]) -> list[Span]:

@@ -508,6 +508,7 @@ class LinkLatest(models.Model):
     tx_bps = models.FloatField(null=True)
     peer_rx_bps = models.FloatField(null=True)
     interval_s = models.FloatField(null=True)
+    mean_loss_ratio = models.FloatField(null=True)  # a moving average, since the link last came up
 
     def __str__(self) -> str:
         return f"{self.wan_link} at {self.at:%H:%M:%S}"

@@ -23,6 +23,9 @@ class PeerLoss(models.Model):
     is_estimate = models.BooleanField(default=False)
     # The branch reached the Internet meanwhile, or the headquarters lost all its branches at once.
     is_excused = models.BooleanField(default=False)
+    # From the start, the peer replied to pings: until the end, or until ``forwarded_until``.
+    has_forwarded = models.BooleanField(default=False, db_default=False)
+    forwarded_until = models.DateTimeField(null=True)
 
     class Meta:
         indexes = [

@@ -207,7 +207,7 @@ class LanSettings(models.Model):
         default=list,
         db_default=[],
         blank=True,
-        help_text="They open no connections. MAC addresses, or IP addresses for hosts behind a router.",
+        help_text="No traffic passes from or to them. MAC addresses, or IP addresses for hosts behind a router.",
     )
 
     class Meta:

@@ -51,6 +51,7 @@ from apps.wan.models import (
     WanLink,
 )
 from apps.wan.selectors.internet import internet_data
+from apps.wan.selectors.link_badges import high_loss_ratio
 from apps.wan.specs.gateway import GATEWAY_ROWS
 from nfvportal.portal.accounts.access import within_sites
 from nfvportal.portal.events.models import Event
@@ -97,6 +98,7 @@ def link_data(row: WanLink, faults: dict[str, str]) -> LinkData:
             "rtt_ms": latest.rtt_ms if latest else None,
             "jitter_ms": latest.jitter_ms if latest else None,
             "loss_ratio": latest.loss_ratio if latest else None,
+            "high_loss_ratio": high_loss_ratio(latest.mean_loss_ratio) if latest else None,
         }
     )
     return data

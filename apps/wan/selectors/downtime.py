@@ -139,7 +139,7 @@ def _links(
     )
     for number, began, ended in failovers.values_list("wan_link_id", "last_heard_at", "restored_at"):
         if number in links:
-            links[number].failovers.append((began.timestamp(), ended.timestamp() if ended else inf))
+            links[number].failovers.append((began.timestamp(), _end_s(ended)))
     for row_of_link in sql_rows(_FIRST_HOURS, [list(links)]):
         # Without any hour, it has only just begun.
         links[row_of_link["link"]].since_s = row_of_link["at_s"] or timezone.now().timestamp() - 3600
@@ -155,10 +155,15 @@ def _losses(
         Q(ended_at=None) | Q(ended_at__gt=since - margin), site__in=list(sites), began_at__lt=until + margin
     )
     losses = defaultdict[tuple[int, str], list[Loss]](list)
-    for site_id, pair, is_branch, began, ended, is_excused in rows.values_list(
-        "site", Coalesce("pair__name", "pair_name"), "is_branch", "began_at", "ended_at", "is_excused"
+    columns = ("is_branch", "began_at", "ended_at", "is_excused", "has_forwarded", "forwarded_until")
+    for site_id, pair, is_branch, began, ended, is_excused, has_forwarded, forwarded in rows.values_list(
+        "site", Coalesce("pair__name", "pair_name"), *columns
     ):
-        losses[site_id, pair].append(
-            Loss(is_branch, began.timestamp(), ended.timestamp() if ended else inf, is_excused)
-        )
+        forwarded_until_s = _end_s(forwarded) if has_forwarded else -inf
+        loss = Loss(is_branch, began.timestamp(), _end_s(ended), is_excused, forwarded_until_s)
+        losses[site_id, pair].append(loss)
     return losses
+
+
+def _end_s(at: datetime | None) -> float:
+    return at.timestamp() if at else inf

@@ -16,3 +16,8 @@ BADGES: Final[dict[str, tuple[State, str]]] = {
     "drained": ("degraded", "drained"),
     "up": ("up", "up"),
 }
+
+
+def high_loss_ratio(mean_loss_ratio: float | None) -> float | None:
+    """Return a link's recent loss if that makes it lossy, on every page and for its site; else ``None``."""
+    return mean_loss_ratio if mean_loss_ratio and mean_loss_ratio >= LOSS_RATIO else None

@@ -8,16 +8,18 @@ from django.utils import timezone
 
 from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.mapping import worst_state_name
-from apps.wan.models import WanLink
+from apps.wan.models import LinkState, SitePair, WanLink
 from apps.wan.selectors import FRESH, busier_bps, links_of_user
 from apps.wan.selectors.addresses import pair_url
-from apps.wan.selectors.link_badges import BADGES, LOSS_RATIO
+from apps.wan.selectors.link_badges import BADGES, LOSS_RATIO, high_loss_ratio
 from apps.wan.selectors.pair_lines import rate_text
 from nfvportal.plugins import Cell, SiteSection
 from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.inventory.models import Site
 
 SECTION_ROWS: Final = 20
+# As for a site pair, stalls do not count: they are normal for a cellular link.
+IMPAIRED: Final = ("down", "lossy", "hold_down", "drained")
 
 
 class LinkSummary(NamedTuple):
@@ -39,7 +41,7 @@ def link_summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
     rows = links.values(
         *("link__name", "link__provider", "link__capacity_bps", "pair__name", "drain"),
         *("pair__gateway_a__site", "pair__gateway_b__site"),
-        *("latest__at", "latest__rx_bps", "latest__tx_bps", "latest__rtt_ms", "latest__loss_ratio"),
+        *("latest__at", "latest__rx_bps", "latest__tx_bps", "latest__rtt_ms", "latest__mean_loss_ratio"),
     ).annotate(reported=ArrayAgg("states__state"))
     fresh_after = timezone.now() - FRESH
     summaries = []
@@ -48,7 +50,7 @@ def link_summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
         is_reported_failed = any(row["reported"]) and state not in WORKING
         if state != "down" and (row["latest__at"] is None or row["latest__at"] < fresh_after):
             state = "unknown"
-        elif state == "up" and (row["latest__loss_ratio"] or 0) >= LOSS_RATIO:
+        elif state == "up" and high_loss_ratio(row["latest__mean_loss_ratio"]):
             state = "lossy"
         is_working, capacity_bps = state in WORKING, row["link__capacity_bps"]
         bps = busier_bps(row["latest__rx_bps"], row["latest__tx_bps"]) if is_working else None
@@ -67,6 +69,27 @@ def link_summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
             )
         )
     return summaries
+
+
+def site_faults(sites: QuerySet[Site]) -> dict[int, str]:
+    """Return the worst impaired link of each branch, and of each headquarters that has one in every site pair."""
+    at_sites = WanLink.objects.filter(Q(pair__gateway_a__site__in=sites) | Q(pair__gateway_b__site__in=sites))
+    suspects = at_sites.filter(
+        Q(pk__in=LinkState.objects.filter(state__in=IMPAIRED).values("wan_link"))
+        | Q(latest__mean_loss_ratio__gte=LOSS_RATIO)
+        | Q(drain__isnull=False)
+    )
+    impaired = [link for link in link_summaries(suspects) if link.state in IMPAIRED]
+    if not impaired:
+        return {}
+    others = SitePair.objects.exclude(name__in={link.pair for link in impaired})
+    served = set(others.order_by().values_list("gateway_b__site", flat=True).distinct())
+    faults: dict[int, str] = {}
+    for link in sorted(impaired, key=lambda link: IMPAIRED.index(link.state)):
+        branch, headquarters = link.site_ids
+        for site_id in (branch,) if headquarters in served else link.site_ids:
+            faults.setdefault(site_id, f"Link {link.name}: {BADGES[link.state][1]}.")
+    return faults
 
 
 def links_section(site: Site, user: AnyUser) -> SiteSection:

@@ -129,7 +129,7 @@ def pair_lines(pairs: QuerySet[SitePair], now_s: float) -> list[PairLine]:
     summaries = pair_summaries(pairs)
     agents = {agent["device"]: agent for agent in summaries["agents"]}
     fresh_after = datetime.fromtimestamp(now_s, UTC) - FRESH
-    losing = WanLink.objects.filter(latest__loss_ratio__gte=LOSS_RATIO, latest__at__gte=fresh_after)
+    losing = WanLink.objects.filter(latest__mean_loss_ratio__gte=LOSS_RATIO, latest__at__gte=fresh_after)
     lossy = set(losing.order_by().values_list("link__name", flat=True))
     lines = [
         PairLine(_with_losses(pair, lossy), _age(pair, agents, now_s), now_s) for pair in summaries["pairs"]

@@ -6,8 +6,10 @@ from typing import Any, Final
 
 from django.utils import timezone
 
+from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.events import LINK_STATES, LinkMeasurement
 from apps.wan.selectors import busier_bps
+from apps.wan.selectors.link_badges import high_loss_ratio
 from apps.wan.services.announcements import announce_goodput, announce_measurements
 from apps.wan.services.failovers import LinkReport, LinkWord, link_reports_record
 from apps.wan.services.minutes import MINUTES_KEPT, summaries_store
@@ -77,13 +79,20 @@ def _newest(rows: _Linked) -> _Linked:
 def _latest_set(seen: _Linked) -> None:
     """Store and tell the newest measurement of each link."""
     columns = (*MEASURES, "peer_rx_bps", "interval_s")
-    newer = latest_set((link.id, _at(row["at_s"]), *map(row.get, columns)) for _, link, row in seen)
+    means = latest_set(
+        (link.id, _at(row["at_s"]), *map(row.get, columns), _loss_while_up(row)) for _, link, row in seen
+    )
     announce_measurements(
-        [(link.pair, link.id, _measurement(row)) for _, link, row in seen if link.id in newer]
+        [(link.pair, link.id, _measurement(row, means[link.id])) for _, link, row in seen if link.id in means]
     )
 
 
-def _measurement(row: Mapping[str, Any]) -> LinkMeasurement:
+def _loss_while_up(row: Mapping[str, Any]) -> float | None:
+    """The probes that a failure cost must not make a link lossy once it is back. A summary has no state."""
+    return row["loss_ratio"] if row.get("state", "up") in WORKING else None
+
+
+def _measurement(row: Mapping[str, Any], mean_loss_ratio: float | None) -> LinkMeasurement:
     return {
         "name": row["link"],
         "at_s": row["at_s"],
@@ -94,6 +103,7 @@ def _measurement(row: Mapping[str, Any]) -> LinkMeasurement:
         "rtt_ms": row["rtt_ms"],
         "jitter_ms": row["jitter_ms"],
         "loss_ratio": row["loss_ratio"],
+        "high_loss_ratio": high_loss_ratio(mean_loss_ratio),
     }
 
 

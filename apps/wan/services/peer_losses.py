@@ -17,6 +17,10 @@ from nfvportal.portal.events.models import Event
 from nfvportal.portal.fleet.southbound.sample_rows import number
 
 SILENT, HEARING = "wan.all_silent", "wan.hearing_again"
+FORWARDING, NOT_FORWARDING = "wan.peer_forwarding", "wan.peer_not_forwarding"
+EVENTS: Final = (SILENT, HEARING, FORWARDING, NOT_FORWARDING)
+# A gateway pings from the start of a silence. A later first report is that of an agent which has restarted.
+FIRST_REPORT: Final = timedelta(seconds=30)
 # A headquarters that loses its uplink notices that for all its branches within this time.
 TOGETHER: Final = timedelta(seconds=10)
 # A pair that has never worked is still being set up.
@@ -70,7 +74,7 @@ _TRIM: Final = f"""
 
 @transaction.atomic
 def losses_record(events: Sequence[Event]) -> None:
-    """Take ``SILENT`` and ``HEARING`` events, oldest first, before the states that follow them. Safe to repeat."""
+    """Take ``EVENTS``, oldest first, before the states that follow them. Safe to repeat."""
     pairs = _pairs_of(events)
     timed = [
         (pairs[key], event, _moment(event))
@@ -83,22 +87,41 @@ def losses_record(events: Sequence[Event]) -> None:
     known = defaultdict[tuple[Any, bool], list[PeerLoss]](list)
     for row in PeerLoss.objects.filter(recent, pair__in={pair["pair_id"] for pair, _, _ in timed}):
         known[row.pair_id, row.is_branch].append(row)
-    ended, begun_at = [], {}
+    changed, begun_at = [], {}
     for pair, event, at in timed:
         rows = known[pair["pair_id"], pair["is_branch"]]
         last = max((row for row in rows if row.began_at <= at), key=lambda row: row.began_at, default=None)
         if event.type == HEARING:
             if last and (last.ended_at is None or last.is_estimate):
                 last.ended_at, last.is_estimate = at, False
-                ended.append(last)
-        elif last is None or (last.ended_at is not None and last.ended_at < at):
+                changed.append(last)
+        elif last and (last.ended_at is None or last.ended_at >= at):
+            if _take_forwarding(last, event.type, at):
+                changed.append(last)
+        elif event.type == SILENT:
             rows.append(PeerLoss(**pair, began_at=at))
             if not pair["is_branch"]:
                 begun_at[event.device_id or 0] = at
-    rows_update([row for row in ended if row.pk], ["ended_at", "is_estimate"])
+    stored = {row.pk: row for row in changed if row.pk}
+    rows_update(list(stored.values()), ["ended_at", "is_estimate", "has_forwarded", "forwarded_until"])
     PeerLoss.objects.bulk_create([row for rows in known.values() for row in rows if row.pk is None])
     for gateway_id, at in begun_at.items():
         _excuse_if_shared(gateway_id, at)
+
+
+def _take_forwarding(loss: PeerLoss, event: str, at: datetime) -> bool:
+    """Follow an event during a loss, and return whether that changed it."""
+    before = loss.has_forwarded, loss.forwarded_until
+    is_early = at - loss.began_at < FIRST_REPORT
+    if event == FORWARDING and is_early:
+        loss.has_forwarded = True
+    elif event == FORWARDING:
+        if loss.forwarded_until and loss.forwarded_until < at < loss.forwarded_until + FIRST_REPORT:
+            loss.forwarded_until = None
+    # An agent that starts reports the silence again. Until its pings confirm it, the peer may be off.
+    elif loss.has_forwarded and (event == NOT_FORWARDING or not is_early):
+        loss.forwarded_until = loss.forwarded_until or at
+    return before != (loss.has_forwarded, loss.forwarded_until)
 
 
 def losses_settle() -> None:

@@ -55,7 +55,7 @@ def gateway_events_record(events: Sequence[Event]) -> None:
                 "pk", flat=True
             )
         )
-    if silences := [event for event in events if event.type in (peer_losses.SILENT, peer_losses.HEARING)]:
+    if silences := [event for event in events if event.type in peer_losses.EVENTS]:
         peer_losses.losses_record(silences)
     reports = failovers.link_reports(events)
     changed |= failovers.link_reports_record(reports)

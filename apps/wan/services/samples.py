@@ -13,6 +13,8 @@ from typing import Any
 from django.db import connection, transaction
 from django.db.backends.utils import CursorWrapper
 
+# The time constant of a link's mean loss. One lost probe is several per cent of a fast sample.
+LOSS_MEAN_S = 10.0
 LINK_COLUMNS = (
     "at",
     "wan_link_id",
@@ -121,36 +123,47 @@ def partitions_drop(today: date) -> list[str]:
     return dropped
 
 
-def latest_set(rows: Iterable[Sequence[Any]]) -> set[int]:
-    """Replace the newest measurements of links, in one statement; return the links that had no newer one.
+def latest_set(rows: Iterable[Sequence[Any]]) -> dict[int, float | None]:
+    """Replace the newest measurements of links, in one statement.
 
     Args:
-        rows: wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps, interval_s; each link once.
+        rows: wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps, interval_s, and the loss
+            that counts towards the mean, which ``None`` resets; each link once.
+
+    Returns:
+        The mean loss of each link that had no newer measurement.
     """
     columns = [list(column) for column in zip(*rows, strict=True)]
     if not columns:
-        return set()
+        return {}
     with connection.cursor() as cursor:
         cursor.execute(
             """
-            INSERT INTO wan_linklatest
-                (wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps, interval_s)
+            INSERT INTO wan_linklatest AS old (
+                wan_link_id, at, rtt_ms, jitter_ms, loss_ratio, rx_bps, tx_bps, peer_rx_bps, interval_s, mean_loss_ratio
+            )
             SELECT * FROM unnest(%s::bigint[], %s::timestamptz[], %s::float8[], %s::float8[], %s::float8[],
-                                 %s::float8[], %s::float8[], %s::float8[], %s::float8[]) ORDER BY 1
+                                 %s::float8[], %s::float8[], %s::float8[], %s::float8[], %s::float8[]) ORDER BY 1
             ON CONFLICT (wan_link_id) DO UPDATE SET
                 at = excluded.at, rtt_ms = excluded.rtt_ms, jitter_ms = excluded.jitter_ms,
                 loss_ratio = excluded.loss_ratio, rx_bps = excluded.rx_bps, tx_bps = excluded.tx_bps,
-                peer_rx_bps = excluded.peer_rx_bps, interval_s = excluded.interval_s
-            WHERE wan_linklatest.at < excluded.at
-            RETURNING wan_link_id, xmax = 0
+                peer_rx_bps = excluded.peer_rx_bps, interval_s = excluded.interval_s,
+                mean_loss_ratio = round((
+                    coalesce(old.mean_loss_ratio, 0) + (excluded.mean_loss_ratio - coalesce(old.mean_loss_ratio, 0))
+                    * least(1, date_part('epoch', excluded.at - old.at) / %s)
+                )::numeric, 9)
+            WHERE old.at < excluded.at
+            RETURNING wan_link_id, mean_loss_ratio, xmax = 0
             """,
-            columns,
+            [*columns, LOSS_MEAN_S],
         )
-        is_inserted = dict(cursor.fetchall())
-        if not any(is_inserted.values()):
-            return set(is_inserted)
+        stored = cursor.fetchall()
+        means = {pk: mean for pk, mean, _ in stored}
+        if not any(is_inserted for _, _, is_inserted in stored):
+            return means
         # A row may have been missing because its link has just been deleted. The commit would then fail.
         cursor.execute(
             "DELETE FROM wan_linklatest WHERE wan_link_id NOT IN (SELECT id FROM wan_wanlink) RETURNING wan_link_id"
         )
-        return set(is_inserted) - {pk for (pk,) in cursor.fetchall()}
+        gone = {pk for (pk,) in cursor.fetchall()}
+        return {pk: mean for pk, mean in means.items() if pk not in gone}

@@ -1,4 +1,4 @@
-"""The state of each site, derived from its open alarms and its devices."""
+"""The state of each site, derived from its open alarms, its devices and the faults that apps report."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
@@ -8,16 +8,18 @@ from typing import Final, NamedTuple
 from django.db.models import Exists, F, OuterRef, Q, QuerySet
 
 from nfvportal.plugins import State
+from nfvportal.plugins.registry import registry
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus, Site
 from nfvportal.portal.notices.words import names_line
+from nfvportal.portal.overview.contributions import contribution
 
 # TABLE: state of a site -> its badge. Worst first.
 BADGES: Final[dict[str, State]] = {
     "down": "down",  # a critical alarm
     "offline": "down",  # no agent is connected; traffic may still flow
-    "degraded": "degraded",  # a warning, an offline agent or a configuration error
+    "degraded": "degraded",  # a warning, an offline agent, a configuration error or an app's fault
     "pending": "unknown",  # an agent has never connected
     "up": "up",
     "unmanaged": "idle",  # no device has a role
@@ -62,7 +64,7 @@ class Agent(NamedTuple):
 
 
 def site_statuses(sites: QuerySet[Site], alarms: Iterable[Alarm]) -> list[SiteStatus]:
-    """Return the state of sites, worst first. Two queries.
+    """Return the state of sites, worst first. Two queries, and those of the apps.
 
     Args:
         alarms: open ones, worst first. One that names only a device gets the ``site_id`` of that device.
@@ -84,13 +86,14 @@ def site_statuses(sites: QuerySet[Site], alarms: Iterable[Alarm]) -> list[SiteSt
     for alarm in alarms:
         alarm.site_id = alarm.site_id or site_of.get(alarm.device_id)
         alarms_at[alarm.site_id].append(alarm)
+    faults = _app_faults(sites)
     statuses = [
         SiteStatus(
             pk,
             name,
             title or name,
             None if north is None or east is None else (north, east),
-            *_state(agents[pk], alarms_at[pk]),
+            *_state(agents[pk], alarms_at[pk], faults.get(pk, "")),
             device_count=device_counts[pk],
             agent_count=len(agents[pk]),
             online_count=sum(agent.status == DeviceStatus.ONLINE for agent in agents[pk]),
@@ -104,7 +107,15 @@ def site_statuses(sites: QuerySet[Site], alarms: Iterable[Alarm]) -> list[SiteSt
     return sorted(statuses, key=lambda site: (RANKS[site.state], site.label.casefold()))
 
 
-def _state(agents: Sequence[Agent], alarms: Sequence[Alarm]) -> tuple[str, str]:
+def _app_faults(sites: QuerySet[Site]) -> dict[int, str]:
+    faults: dict[int, str] = {}
+    for app in registry().apps.values():
+        if app.site_faults:
+            faults |= contribution(app.site_faults, sites, read=dict) or {}
+    return faults
+
+
+def _state(agents: Sequence[Agent], alarms: Sequence[Alarm], fault: str) -> tuple[str, str]:
     """Return a site's state, and the reason for it."""
     offline = [agent.name for agent in agents if agent.status == DeviceStatus.OFFLINE]
     if alarms and KINDS[alarms[0].kind].severity == "critical":
@@ -117,6 +128,8 @@ def _state(agents: Sequence[Agent], alarms: Sequence[Alarm]) -> tuple[str, str]:
         return "degraded", f"Offline: {names_line(offline)}."
     if failed := [agent.name for agent in agents if agent.has_error]:
         return "degraded", f"Configuration error on {names_line(failed)}."
+    if fault:
+        return "degraded", fault
     if new := [agent.name for agent in agents if agent.status == DeviceStatus.UNKNOWN]:
         return "pending", f"Never connected: {names_line(new)}."
     return ("up", "") if agents else ("unmanaged", "No device has a role.")

@@ -7,8 +7,6 @@ const STALE_AFTER_S = 3;
 /** When a link's next measurement is overdue. It may be a fast sample or the summary of a minute. */
 export const staleAfterS = (row) => STALE_AFTER_S + 2 * Math.max(row.interval_s ?? 0, row.metering?.probe_interval_s ?? 0);
 const FAILOVER_LIMIT = 50;
-const LOSSY_RATIO = 0.02; // as in apps/wan/selectors/link_badges.py
-const LOSS_MEAN_S = 10; // one lost probe is several per cent of a fast sample
 
 const valueOr = (value, otherwise = null) => (value === undefined ? otherwise : value);
 
@@ -24,7 +22,6 @@ export class WanModel {
     this.agents = new Map();
     this.pair = null;
     this.epoch = null;
-    this.losses = new Map();
     this.drills = [];
   }
 
@@ -79,22 +76,13 @@ export class WanModel {
 
   takeMeasurement(row, atS) {
     this.mergeLink(row);
-    this.takeLoss(this.linkRows.get(row.name));
     this.history.add(row.name, row.at_s ?? atS, row.goodput_bps, row.interval_s);
-  }
-
-  /** Keep the recent losses of a link since it came up. */
-  takeLoss(row) {
-    const recent = (this.losses.get(row.name) ?? []).filter(([atS]) => atS > row.at_s - LOSS_MEAN_S);
-    this.losses.set(row.name, row.state === "up" ? [...recent, [row.at_s, row.loss_ratio ?? 0]] : []);
   }
 
   /** A link that loses packets is shown as lossy, also while the gateways still use it. */
   shownRow(row) {
-    const losses = this.losses.get(row.name) ?? [];
-    const lossRatio = losses.length ? losses.reduce((sum, [, ratio]) => sum + ratio, 0) / losses.length : row.loss_ratio;
-    if (row.state !== "up") return row;
-    return lossRatio >= LOSSY_RATIO ? { ...row, state: "lossy", since_s: null, loss_ratio: lossRatio } : row;
+    if (row.state !== "up" || !row.high_loss_ratio) return row;
+    return { ...row, state: "lossy", since_s: null, loss_ratio: row.high_loss_ratio };
   }
 
   get shownRows() {
@@ -170,7 +158,7 @@ export class WanModel {
   }
 }
 
-const MEASURED = ["at_s", "interval_s", "goodput_bps", "rx_bps", "tx_bps", "rtt_ms", "jitter_ms", "loss_ratio"];
+const MEASURED = ["at_s", "interval_s", "goodput_bps", "rx_bps", "tx_bps", "rtt_ms", "jitter_ms", "loss_ratio", "high_loss_ratio"];
 const measurementOf = (row) => (row?.at_s ? Object.fromEntries(MEASURED.map((name) => [name, row[name]])) : {});
 
 // A subflow's RTT is left out: TCP updates it only while that end sends, so it can contradict the link's.

@@ -88,10 +88,8 @@ def test_a_card_is_lossy_while_its_link_loses_packets(wan_page: Page) -> None:
         const { WanModel } = await import(new URL("model.js", source));
         const model = new WanModel({ add() {} });
         model.takeParts({ pair: { state: "up" }, links: ["once", "always"].map((name) => ({ name, state: "up" })) });
-        for (let at_s = 1; at_s < 9; at_s++) {
-            const rows = [{ name: "once", loss_ratio: at_s === 8 ? 0.04 : 0 }, { name: "always", loss_ratio: 0.04 }];
-            model.apply("telemetry", rows.map((row) => ({ ...row, at_s })), at_s);
-        }
+        const rows = [{ name: "once", loss_ratio: 0.04 }, { name: "always", loss_ratio: 0, high_loss_ratio: 0.04 }];
+        model.apply("telemetry", rows, 8);
         return [model.pairNow.state, ...model.links(8).map((link) => link.state)];
     }""")
     assert states == ["degraded", "up", "lossy"]

@@ -62,7 +62,7 @@ def test_link_carries_units_state_fault_and_newest_measurement(client: Client) -
         "id": fiber["id"], "name": "fiber", "provider": "Northline", "capacity_bps": 50_000_000, "delay_ms": 5.0,
         "state": "up", "direction": "", "since_s": pytest.approx(at_s), "fault": "loss", "at_s": pytest.approx(at_s),
         "goodput_bps": 4e6, "rx_bps": 1e6, "tx_bps": 4e6, "rtt_ms": 10.5, "jitter_ms": 0.5, "loss_ratio": 0.0,
-        "tunnel": None, "metering": None, "mtu_bytes": None,
+        "tunnel": None, "metering": None, "mtu_bytes": None, "high_loss_ratio": None,
     }  # fmt: skip
     assert (links["dsl"]["fault"], links["dsl"]["loss_ratio"]) == ("", 0.25)
     assert _get(client, f"links/{fiber['id']}/") == fiber

@@ -41,13 +41,15 @@ def silent(start, device, began_s, ended_s=None, pair="branch-hq"):
     """Report a time without probes; each event is handled twice."""
     for kind, at_s in (("wan.all_silent", began_s), ("wan.hearing_again", ended_s)):
         if at_s is not None:
-            at = start + timedelta(seconds=at_s)
-            data = {"pair": pair, "since_s": at.timestamp()}
-            event = Event.objects.create(
-                type=kind, at=at, device_id=Device.objects.get(name=device).pk, data=data
-            )
-            record_reachability(event.pk)
-            record_reachability(event.pk)
+            emit(start, device, kind, at_s, pair)
+
+
+def emit(start, device, kind, at_s, pair="branch-hq"):
+    at = start + timedelta(seconds=at_s)
+    data = {"pair": pair, "since_s": at.timestamp()}
+    event = Event.objects.create(type=kind, at=at, device_id=Device.objects.get(name=device).pk, data=data)
+    record_reachability(event.pk)
+    record_reachability(event.pk)
 
 
 def report(start, site="branch", link="fiber"):
@@ -81,6 +83,28 @@ def test_an_outage_that_lasts_counts_before_the_branch_can_report(start):
 def test_the_restart_of_an_agent_is_no_outage(start):
     silent(start, "gw-b", 600, 608)
     assert report(start)[0]["availability"] == 1
+
+
+@pytest.mark.parametrize("device", ["gw-a", "gw-b"])
+@pytest.mark.parametrize(
+    ("events", "down_s"),
+    [
+        pytest.param({609: "peer_forwarding"}, 0, id="stopped agent"),
+        pytest.param({609: "peer_forwarding", 800: "peer_not_forwarding"}, 100, id="then a power cut"),
+        pytest.param(
+            {609: "peer_forwarding", 700: "all_silent", 719: "peer_forwarding"}, 0, id="own restart"
+        ),
+        pytest.param({609: "peer_forwarding", 700: "all_silent"}, 200, id="power cut during own restart"),
+        pytest.param({700: "all_silent", 719: "peer_forwarding"}, 300, id="replies after a power cut"),
+    ],
+)
+def test_a_peer_that_keeps_forwarding_without_its_agent_is_not_down(start, device, events, down_s):
+    silent(start, device, 600)
+    for at_s, kind in events.items():
+        emit(start, device, f"wan.{kind}", at_s)
+    silent(start, device, None, 900)
+    site, link = report(start)
+    assert (site["down_s"], link["down_s"]) == (down_s, 0)
 
 
 def test_a_headquarters_that_loses_all_its_branches_is_not_blamed_on_their_providers(start):

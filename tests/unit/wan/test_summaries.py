@@ -215,5 +215,5 @@ def test_leases_are_capped_and_scripts_leave_some_for_pages(granted):
 
 def test_the_summary_of_a_link_that_was_just_deleted_costs_no_other(pair):
     link = WanLink.objects.order_by("pk").last().pk
-    assert latest_set((pk, timezone.now(), 8, 1, 0, 0, 0, 0, 60) for pk in (link, link + 1)) == {link}
+    assert latest_set((pk, timezone.now(), 8, 1, 0, 0, 0, 0, 60, 0) for pk in (link, link + 1)) == {link: 0}
     connection.check_constraints()

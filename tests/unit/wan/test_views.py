@@ -138,7 +138,7 @@ def _measure(name: str, loss_ratio: float) -> None:
     row = WanLink.objects.select_related("pair").get(link__name=name)
     for device_id in (row.pair.gateway_a_id, row.pair.gateway_b_id):
         LinkState.objects.create(wan_link=row, device_id=device_id, state="up", since=timezone.now())
-    LinkLatest.objects.create(wan_link=row, at=timezone.now(), loss_ratio=loss_ratio, rtt_ms=9)
+    LinkLatest.objects.create(wan_link=row, at=timezone.now(), mean_loss_ratio=loss_ratio, rtt_ms=9)
 
 
 def test_a_link_that_loses_packets_is_not_green(viewer: Client, pair: SitePair) -> None:

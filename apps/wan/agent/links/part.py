@@ -10,6 +10,7 @@ from typing import Final
 from apps.wan.agent.links.arrival_history import ArrivalHistory
 from apps.wan.agent.links.carried_data import CarriedData
 from apps.wan.agent.links.link_samples import LinkSamples
+from apps.wan.agent.links.peer_pings import PeerPings
 from apps.wan.agent.links.prober import Prober
 from apps.wan.agent.links.replayer import Replayer
 from apps.wan.agent.links.rerouter import Rerouter
@@ -50,6 +51,7 @@ class LinksPart(Part):
         self._profiles = StallProfiles(context.state_dir)
         self._samples, self._data = LinkSamples(state), CarriedData()
         self._arrivals = ArrivalHistory(self._data, context.sample)
+        self._pings = PeerPings(context.emit)
         self._loop: asyncio.AbstractEventLoop
         self._reported_rates: dict[str, Rates] = {}
         state.mapping = self.rerouter.mapping
@@ -59,6 +61,7 @@ class LinksPart(Part):
         if self.threads is not None:
             prober = self.threads[0]
             for number in prober.pairs.keys() - self.state.due.keys():
+                self._pings.end(prober.pairs[number].spec.name)
                 prober.remove(number)
                 self.state.feedback.pop(number, None)
                 self.state.has_news = True
@@ -88,12 +91,14 @@ class LinksPart(Part):
     async def withdraw(self) -> None:
         """Stop probing, and remove every route, rule and nexthop of the pairs."""
         self._stop()
+        await self._pings.close()
         self.problems = {}
         self.rerouter.reconcile()
 
     async def close(self) -> None:
         """Stop probing; the kernel goes on forwarding by the last map."""
         self._stop()
+        await self._pings.close()
         self.rerouter.close()
         self._samples.close()
         self._data.close()
@@ -207,9 +212,14 @@ class LinksPart(Part):
             self._loop.call_soon_threadsafe(self._note_silence, str(data["pair"]), event == "wan.all_silent")
 
     def _note_silence(self, pair: str, is_silent: bool) -> None:
-        """Ask for fast passes where silence ends a failover test, or may mean that the peer's standby took over."""
+        """Ping a silent peer. Ask for fast passes where silence ends a failover test, or may mean a takeover."""
         self.state.silent.pop(pair, None)
-        specs = (item.spec for item in self.state.asked.values() if item.spec and item.name == pair)
+        specs = [item.spec for item in self.state.asked.values() if item.spec and item.name == pair]
+        if is_silent and specs and self.threads:
+            used = set(self.rerouter.mapping(specs[0].number).values())
+            self._pings.begin(pair, [link.peer for link in specs[0].links if link.name in used])
+        else:
+            self._pings.end(pair)
         if is_silent and any(spec.drill or spec.has_twin_peer for spec in specs):
             self.state.silent[pair] = SILENT_PASSES
             self.state.pass_due.set()
