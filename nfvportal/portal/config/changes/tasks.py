@@ -1,6 +1,7 @@
 """Celery tasks of the list of changes."""
 
 from celery import shared_task
+from django.db.models import Expression
 
 from nfvportal.portal.base.work import Work
 from nfvportal.portal.config.changes.selectors import pending_devices
@@ -31,6 +32,6 @@ def check_unsafe_values() -> None:
     unsafe_values_check()
 
 
-def check_unsafe_values_work() -> Work:
+def check_unsafe_values_work(_now: Expression) -> Work:
     """Return what ``check_unsafe_values`` looks at."""
     return [undecided_alarms(), failure_alarms("changes.check_unsafe_values")]

@@ -47,6 +47,7 @@ WORK = [
     ("alarms.sweep", [INCIDENT, alarm(opened_at=PAST, closed_at=PAST, incident_id=1)]),
     ("alarms.sweep", [INCIDENT, alarm("removed.kind", opened_at=PAST, incident_id=1)]),
     ("automation.undo", [row("automation.Match", undo_at=NOW)]),
+    ("changes.check_unsafe_values", [alarm("config.unsafe_value", lasts=True)]),
     ("events.sweep", [row("events.Event", created_at=PAST)]),
     ("events.sweep", [row("events.Event", dispatched_at=PAST, pending_tasks=["a.task"])]),
     ("events.react", [row("events.Event", dispatched_at=NOW, pending_tasks=[BULK])]),
