@@ -27,7 +27,7 @@ ALARMS = {
         "warning",
         0,
         0,
-        "/config/safe-values/{values}/{object}/",
+        "/alarms/safe-values/{values}/{object}/",
         flaps=0,
         description="An upgrade kept a stored value, because the safe one might cut off a network or an "
         "administrator, or could not be saved. The alarm's page applies the safe value, or keeps the stored one.",

@@ -8,6 +8,7 @@ from apps.wan.models.lan import LanReport
 from apps.wan.services.internet import default_probe_interval_ms
 from apps.wan.services.pairs import alternatives_of
 from apps.wan.specs.internet import falls_back
+from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data
 from nfvportal.portal.config.upgrade.values import History, SafeValue
 from nfvportal.portal.interfaces.catalogue import is_provided
@@ -26,9 +27,15 @@ def of_pair(pair: SitePair, stored: Data, history: History) -> Iterator[SafeValu
     if is_too_fast and not history.was_chosen("probe_interval_ms"):
         yield SafeValue({"probe_interval_ms": interval_ms})
     if pair.internet_fallback and not history.was_chosen(
-        "internet_fallback", preselected=True, default=False
+        "internet_fallback", preselected=_is_from_branch_form(pair), default=False
     ):
         yield from _without_fallback(pair)
+
+
+def _is_from_branch_form(pair: SitePair) -> bool:
+    """Only that form preselected the fallback, and only that page adds a site together with its pair."""
+    creation = ChangeRecord.objects.filter(section="wan.site_pairs", object_id=str(pair.pk), action="create")
+    return creation.filter(change_set__records__section="sites").exists()
 
 
 def _without_fallback(pair: SitePair) -> Iterator[SafeValue]:
@@ -46,9 +53,7 @@ def _without_fallback(pair: SitePair) -> Iterator[SafeValue]:
             off, f"{_SKIPS} It was in use during the upgrade: turning it off may cut off the branch."
         )
     elif pair.gateway_a.site.name in chained:
-        risk = (
-            "Keep it if the branch's own chain is enough; without it, the branch has no Internet access then."
-        )
+        risk = "Keep it if the branch's own chain is enough. Otherwise such an outage also ends its Internet access."
         yield SafeValue(off, f"{_SKIPS} {risk}")
     else:
         yield SafeValue(off)

@@ -314,7 +314,7 @@ REST: dict[str, dict[str, Rule]] = {
 CHANGES = {
     **{f"/config/{path}/": READ for path in ("changes", "changes/{pk}", "objects", "objects/{section}")},
     "/config/changes/{pk}/revert/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
-    "/config/safe-values/{name}/{pk}/": {"GET": Rule(OPERATOR, 404), "POST": Rule(OPERATOR, 404)},
+    "/alarms/safe-values/{name}/{pk}/": {"GET": Rule(OPERATOR, 404), "POST": Rule(OPERATOR, 404)},
     "/config/objects/{section}/add/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
     "/config/objects/{section}/{pk}/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
 }

@@ -8,12 +8,14 @@ from apps.chains.services.chains import chain_create
 from apps.wan.models import SitePair
 from apps.wan.models.lan import LanReport
 from apps.wan.services.headquarters import headquarters_add
+from nfvportal.portal.config.section import object_url
 from nfvportal.portal.config.upgrade.selectors import undecided_alarms
 from nfvportal.portal.config.upgrade.services import safe_values_apply
 from nfvportal.portal.inventory.desired_states import devices_reconcile
 from nfvportal.portal.inventory.models import Device
 from tests.support.chains import box_make, deployed
 from tests.support.configuration import apply
+from tests.support.form_pages import FormPage
 from tests.unit.wan.branches import device_make
 from tests.unit.wan.shop_lan import admin, branch_add, change, device, pairs_of  # noqa: F401
 
@@ -59,6 +61,13 @@ def test_fallback_that_skips_nothing_stays_where_it_has_an_effect(admin):  # noq
     branch_add(admin, "local", 12, internet_fallback="on")
     assert upgraded("internet_fallback") == {"shop": True, "local": False}
     assert not undecided_alarms().exists()
+
+
+def test_fallback_that_was_selected_in_the_form_of_a_site_pair_stays(admin):  # noqa: F811
+    SitePair.objects.all().delete()
+    ends = {"gateway_a": "shop-gw", "gateway_b": "hq-gw", "links": "shop-wan1"}
+    FormPage(admin, object_url("wan.site_pairs")).save(name="own", **ends, internet_fallback="on")
+    assert upgraded("internet_fallback") == {"own": True}
 
 
 @pytest.mark.parametrize("reason", ["own chain", "in use"])
