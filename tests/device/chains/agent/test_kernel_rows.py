@@ -17,6 +17,7 @@ from nfvportal.datapath.linux import bpf_code
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.descriptors import readable
 from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network, write_sysctls
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 from nfvportal.datapath.plane.packet_socket import PacketSocket
 from tests.device.in_namespace import in_namespace
 from tests.support.old_kernel import refuse_new_features
@@ -25,7 +26,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")
 NAME, LAN, WAN = "nfv-00000001", 0, 1
 LINKS = "".join(
-    f"link add {outer} mtu 2048 up type veth peer name {inner} mtu 2048\nlink set {inner} up\n"
+    f"link add {outer} mtu 9216 up type veth peer name {inner} mtu 9216\nlink set {inner} up\n"
     for outer, inner in (("entry", "in"), ("exit", "out"))
 )
 
@@ -121,7 +122,7 @@ def test_a_packet_goes_on_once_every_branch_has_passed_it(variant):
         one, two, tap, last = bed.programs
         sizes = [*range(140), 1471, 1472, 2005, 2006]
         frames = [packet(size, size) for size in sizes] + [packet(tag=7), packet(tag=8)]
-        bed.send(*frames, packet(size=2007))
+        bed.send(*frames, packet(size=PACKET_MAX - 41))
         for program in (one, two):
             program.expect(*frames)
         one.passes(*frames[1:])

@@ -26,7 +26,7 @@ from apps.chains.engine.packets.protocols import TCP, UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 from tests.device.chains.agent.foreign_bed import (
     FRAMES,
     OPEN,
@@ -101,7 +101,8 @@ def test_frames_of_every_kind_pass_as_they_are() -> None:
         frame[:12] + b"\x08\x06" + bytes(28),
         frame[:12] + MARKER_TYPE + bytes(50),
         frame[:FRAME_MIN] + b"\0",
-        frame.ljust(FRAME_MAX, b"\0"),
+        *(frame.ljust(size, b"\0") for size in (2048, 2049, 3000, PACKET_MAX)),
+        build_frame(replace(PARTS, payload=bytes(8000), tag=5)),
         frame + b"\0" * 9,
         frame[:40],
         frame,
@@ -114,7 +115,7 @@ def test_frames_of_every_kind_pass_as_they_are() -> None:
     never += [frame[:6] + b"\1" + frame[7:], frame[:6] + bytes(6) + frame[12:]]
     assert bed.passed(never) == [None] * 4
     assert bed.nf.counters["drop"] == 4
-    assert bed.passed([b"", frame[:FRAME_MIN], frame.ljust(FRAME_MAX + 1, b"\0"), frame]) == [
+    assert bed.passed([b"", frame[:FRAME_MIN], frame.ljust(PACKET_MAX + 1, b"\0"), frame]) == [
         None,
         None,
         None,
@@ -122,7 +123,7 @@ def test_frames_of_every_kind_pass_as_they_are() -> None:
     ]
     assert bed.nf.counters["error"] == 3
     jumbo = parse(build_frame(replace(PARTS, payload=bytes(8000)))).header_copy()
-    assert bed.passed([bytes(jumbo.data)], is_header_only=True) == [None]
+    assert bed.passed([bytes(jumbo.data)], is_header_only=True) == [bytes(jumbo.data)]
     bed.close()
 
 

@@ -28,11 +28,17 @@ from nfvportal.datapath.plane.fifo_identity import (
     leave,
 )
 from nfvportal.datapath.plane.frame_ring import DONE as FRAMES_DONE
-from nfvportal.datapath.plane.frame_ring import frame_at, frame_size, give_back, leave_off, receive
+from nfvportal.datapath.plane.frame_ring import (
+    PACKET_MAX,
+    frame_at,
+    frame_size,
+    give_back,
+    leave_off,
+    receive,
+)
 from nfvportal.datapath.plane.headers import read_plain
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.memory import add64, load16, load64, load_shared, store64, store_net32
-from nfvportal.datapath.plane.packet_socket import FRAME_MAX
 from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word, words
 from nfvportal.datapath.plane.shared_memory import SharedMemory
 from nfvportal.datapath.plane.system_calls import (
@@ -67,7 +73,7 @@ class _Owner(Record):
 
 class _Copy(Record):
     headroom = room(LINE_BYTES)
-    frame = room(FRAME_MAX)
+    frame = room(PACKET_MAX)
 
 
 class _Crossing(Record):
@@ -170,7 +176,7 @@ def _put_piece(crossing: int, slot: int, count: int, now_us: int) -> int:
     for number in range(PIECE_SEGMENTS_MAX if read_plain(frame, size, seen) else 0):
         length = segment_bytes(frame, seen, flags, number)
         present |= 1 << number if length else 0
-        if length <= FRAME_MAX and cut_segment(frame, size, seen, flags, number, _next_room(crossing)):
+        if length <= PACKET_MAX and cut_segment(frame, size, seen, flags, number, _next_room(crossing)):
             put_copy(crossing, length, 1 << number, count, now_us)
             count += 1
     store64(slot + Slot.segment_verdicts, present)
@@ -253,7 +259,7 @@ def put_in(crossing: int) -> int:
             elif (
                 load64(crossing + _Crossing.has_writes)
                 or flags & HEADER_ONLY
-                or not FRAME_MIN < size <= FRAME_MAX
+                or not FRAME_MIN < size <= PACKET_MAX
             ):
                 is_asked = 1
                 break

@@ -22,7 +22,7 @@ from apps.chains.agent.hosts.programs.ports import Ports
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.numbers import CHAIN_INGRESS
 from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, offloads_off, unshare, write_sysctls
-from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 
 _SYSCTLS: Final = {
     "net/ipv6/conf/all/disable_ipv6": "1",
@@ -33,8 +33,8 @@ _SYSCTLS: Final = {
     "net/bridge/bridge-nf-call-arptables": "0",
 }
 _LINKS: Final = f"""\
-link add entry mtu {FRAME_MAX} type veth peer name in mtu {FRAME_MAX}
-link add exit mtu {FRAME_MAX} type veth peer name out mtu {FRAME_MAX}
+link add entry mtu {PACKET_MAX} type veth peer name in mtu {PACKET_MAX}
+link add exit mtu {PACKET_MAX} type veth peer name out mtu {PACKET_MAX}
 link set lo up
 link set entry up
 link set in up

@@ -87,10 +87,14 @@ class Ports:
         """Show a frame to a passive program only. Some report nothing until their next packet arrives."""
         self.entry.send(_HEARTBEAT)
 
+    def frame_out(self, number: int) -> bytes:
+        """Return a frame of the exit's ring, also a jumbo frame, which fits no slot. Ask once for each, in order."""
+        return frame_copy(self.exit.ring, number) or b"".join(self.exit.long_frame(number))
+
     def taken(self) -> list[bytes | int]:
         """Return what came out, in order, at most a burst: packets, and numbers of markers."""
         ring, marker = self.exit.ring, self._marker.read(0, NUMBER_AT)
-        frames = [frame_copy(ring, number) for number in range(receive(ring))]
+        frames = [self.frame_out(number) for number in range(receive(ring))]
         give_back(ring)
         return [
             _NUMBER.unpack_from(frame, NUMBER_AT)[0] if frame.startswith(marker) else frame

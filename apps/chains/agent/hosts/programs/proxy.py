@@ -32,8 +32,7 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.merging import undeclared_writes
 from nfvportal.datapath.linux.descriptors import readable
 from nfvportal.datapath.plane.fifo_identity import FIRST, INSIDE_MAX, NEXT, count_other, find, leave
-from nfvportal.datapath.plane.frame_ring import frame_copy, left_off, skip_frame
-from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX, left_off, skip_frame
 from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 # Below the second that merges wait, above any pause of this process.
@@ -90,7 +89,7 @@ class Proxy:
         if releases and is_suricata:
             self._crossing.tag_reuses()
         # Fingerprints that are not what lies in the slots, and behind them that of what came out.
-        self._prints = SharedMemory((INSIDE_MAX + 1) * FRAME_MAX)
+        self._prints = SharedMemory((INSIDE_MAX + 1) * PACKET_MAX)
         self._told: Counter[str] = Counter()
         self._told_fields: set[Field] = set()
         self._tell_at_s, self._overflows = 0.0, 0
@@ -118,7 +117,7 @@ class Proxy:
     def _enter(self) -> None:
         """Put in a packet of which only the headers are here, or that the function may change."""
         crossing, frame = self._crossing, self._frame(self._crossing.next_slot)
-        if not FRAME_MIN < len(frame) <= FRAME_MAX:
+        if not FRAME_MIN < len(frame) <= PACKET_MAX:
             say(self._end, b"C", json.dumps({"error": 1}))
             admit(crossing.address, 0, 0, 0)
             return
@@ -138,8 +137,8 @@ class Proxy:
 
     def _print(self, place: int, fingerprint: bytes) -> int:
         """Keep a fingerprint; return its address."""
-        self._prints.write(place * FRAME_MAX, fingerprint)
-        return self._prints.address + place * FRAME_MAX
+        self._prints.write(place * PACKET_MAX, fingerprint)
+        return self._prints.address + place * PACKET_MAX
 
     def _frame(self, number: int) -> bytes:
         """Return the packet of a slot as it goes in."""
@@ -149,9 +148,9 @@ class Proxy:
         return padded(data) if flags & HEADER_ONLY else data
 
     def _look(self) -> None:
-        """Settle the frame at which ``take_out`` stopped; it may be a packet that was changed."""
+        """Settle the frame at which ``take_out`` stopped; it may be a jumbo frame, or a packet that was changed."""
         ring = self._ports.exit.ring
-        frame = frame_copy(ring, left_off(ring))
+        frame = self._ports.frame_out(left_off(ring))
         skip_frame(ring)
         fingerprint = self._print(INSIDE_MAX, fingerprint_of(frame, self._writes))
         number = leave(self.inside.address, fingerprint, len(frame))
@@ -218,9 +217,9 @@ def fingerprint_of(frame: bytes, writes: frozenset[Field]) -> bytes:
 def padded(data: bytes) -> bytes:
     """Return a header-only copy with zeros for its payload: the kernel wants as many bytes as the header says.
 
-    The copy of a jumbo frame becomes too long as well, and is dropped: cut short, it would evade rules.
+    The copy of an oversized frame becomes too long as well, and is dropped: cut short, it would evade rules.
     """
     packet = parse(data, is_header_only=True)
     if packet.ip_version == 0 or packet.is_broken:
         return data
-    return data.ljust(min(packet.l3 + packet.ip_bytes, FRAME_MAX + 1), b"\0")
+    return data.ljust(min(packet.l3 + packet.ip_bytes, PACKET_MAX + 1), b"\0")

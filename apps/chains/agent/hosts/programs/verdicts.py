@@ -8,7 +8,7 @@ from apps.chains.agent.hosts.base import STILL_S
 from apps.chains.agent.hosts.programs.ports import FRAME_MIN, Ports
 from nfvportal.datapath.linux.descriptors import readable
 from nfvportal.datapath.plane.fifo_identity import INSIDE_MAX
-from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 
 TIMEOUT_S: Final = 3.0
 
@@ -37,7 +37,7 @@ class Verdicts:
             VerdictError: the program was too slow, frames were lost on the way, or the batch or a frame is too large.
             ChildProcessError: the program hangs. Let it end the NF's process, which restarts the program.
         """
-        if len(frames) > INSIDE_MAX or not all(FRAME_MIN < len(frame) <= FRAME_MAX for frame in frames):
+        if len(frames) > INSIDE_MAX or not all(FRAME_MIN < len(frame) <= PACKET_MAX for frame in frames):
             raise VerdictError("size")
         if self._unanswered_since_s is not None:
             self._collect()  # the rest of a batch that timed out

@@ -15,6 +15,7 @@ from apps.chains.engine.packets.protocols import ACK, PSH
 from apps.chains.engine.streams.plain_tcp import PAYLOAD_MAX
 from apps.chains.engine.streams.segments import MPTCP_KIND
 from nfvportal.datapath.plane.flow_table import KEY_BYTES, flow_find
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 from nfvportal.datapath.plane.headers import (
     IP_BYTES,
     L3,
@@ -155,13 +156,12 @@ def scan(host: int, frame: int, size: int) -> int:
 
 @compiled
 def cut_frame(seen: int, frame: int, size: int, number: int, to: int) -> int:
-    """Write one of the frames of at most ``FRAME_MAX`` bytes that make up a frame; return its length, or 0."""
-    if size <= FRAME_MAX:
-        if not number:
-            memcpy(to, frame, size)
-        return 0 if number else size
-    if not _is_tcp(frame, size, seen):
-        return 0
+    """Write one of the frames that make up a frame; return its length, or 0. Only long TCP frames are cut."""
+    if size <= FRAME_MAX or not _is_tcp(frame, size, seen):
+        if number or size > PACKET_MAX:
+            return 0
+        memcpy(to, frame, size)
+        return size
     headers = header_bytes(frame, seen)
     mss = min(PAYLOAD_MAX, FRAME_MAX - headers)
     length = min(mss, size - headers - number * mss)

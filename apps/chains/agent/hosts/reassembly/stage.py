@@ -16,7 +16,7 @@ from apps.chains.engine.streams.connection import Connection
 from apps.chains.engine.streams.reassembler import BLOCKED_FLOWS_MAX, Limits, Reassembler
 from apps.chains.formats.device_spec import NfSpec
 from nfvportal.datapath.plane.flow_table import address_of, number_table
-from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 REPORT_EVERY_S: Final = 0.5
@@ -38,7 +38,7 @@ class StreamStage:
         self.reassembler = Reassembler(
             is_inline=self.is_inline, blocked=self._blocked, tracked=tracked, is_offloading=True
         )
-        self._memory, self._segment = SharedMemory(Streams.BYTES), SharedMemory(FRAME_MAX)
+        self._memory, self._segment = SharedMemory(Streams.BYTES), SharedMemory(PACKET_MAX)
         self._memory.fill({Streams.tracked: tracked.address, Streams.blocked: self._blocked.address})
         self.address = self._memory.address
         self._address, self._end = instance.address, end

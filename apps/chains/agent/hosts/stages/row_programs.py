@@ -22,7 +22,7 @@ from apps.chains.engine.plane.operators import BRANCHES_MAX
 from nfvportal.datapath.linux import bpf_code as op
 from nfvportal.datapath.linux.bpf import Instruction
 from nfvportal.datapath.linux.bpf_code import Code
-from nfvportal.datapath.plane.packet_socket import FRAME_MAX
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word, words
 
 # Twice what Suricata's ring holds.
@@ -44,7 +44,7 @@ class Copy(Record):
     """A packet. Zeros fill its last line."""
 
     size_and_tag = word()
-    frame = room(FRAME_MAX + LINE_BYTES)
+    frame = room(PACKET_MAX + LINE_BYTES)
 
 
 class Slot(Record):
@@ -208,7 +208,7 @@ def _read_packet(code: Code, maps: Maps, failed: str) -> None:
     code.do(op.LOAD_64, 1, _COPY, Copy.size_and_tag)
     code.do(op.COPY, 2, 1)
     _load_size(code, 3)
-    for at in range(0, FRAME_MAX, 8):
+    for at in range(0, PACKET_MAX, 8):
         if at and not at % LINE_BYTES:
             code.jump_if(op.IF_AT_MOST, 3, "summed", value=at)
         code.do(op.LOAD_64, 4, _COPY, Copy.frame + at)
@@ -224,7 +224,7 @@ def _copy_frame(code: Code, base: int, at: int, failed: str) -> None:
     """Write the packet's bytes, and a line of zeros. This overwrites ``_NUMBER``."""
     code.do(op.LOAD_32, _NUMBER, SKB, tc.LENGTH)
     code.jump_if(op.IF_LESS, _NUMBER, failed, value=_FRAME_MIN)
-    code.jump_if(op.IF_ABOVE, _NUMBER, failed, value=FRAME_MAX)
+    code.jump_if(op.IF_ABOVE, _NUMBER, failed, value=PACKET_MAX)
     code.do(op.COPY, 1, SKB)
     code.do(op.SET, 2, value=0)
     code.point(3, base, at)
@@ -300,7 +300,7 @@ def _find(code: Code, maps: Maps, step: int, place: int, missing: str) -> None:
     code.place(f"{name}found")
     code.do(op.STORE_64, STACK, 3, _STATE)
     _load_size(code, 3)
-    for at in range(-8, FRAME_MAX, 8):
+    for at in range(-8, PACKET_MAX, 8):
         if at > 0 and not at % LINE_BYTES:
             code.jump_if(op.IF_AT_MOST, 3, f"{name}equal", value=at)
         if at == -8 or not at % LINE_BYTES:

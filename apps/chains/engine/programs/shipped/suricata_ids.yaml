@@ -172,7 +172,7 @@ files:
     ---
     include: capture.yaml
     runmode: workers
-    default-packet-size: 2080
+    default-packet-size: 9248
     default-rule-path: "{{ programs_folder | raw }}/suricata"
     rule-files: {{ params.rule_files }}
     classification-file: classification.config

@@ -18,6 +18,7 @@ from apps.chains.formats.device_spec import NfSpec
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.confinement.private import keep_private
+from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 from nfvportal.sdk.nf import Needs
 from tests.device.chains.agent.foreign_bed import FRAMES, Bed, with_tool
 from tests.device.chains.agent.programs.program_chain import rule
@@ -29,7 +30,8 @@ from tests.unit.chains.agent.programs.traffic import Connection, datagram
 def test_the_ips_drops_matches_in_both_directions_and_nothing_else() -> None:
     rules = rule("REQUEST", 7, "flow:established,to_server; priority:1;", "tcp") + rule("REPLY", 8, "", "tcp")
     bed = Bed("suricata_ips", {"rules": rules + rule("/hidden", 9, "http_uri; priority:2;", "http")})
-    clean = [*FRAMES[:2000], datagram(bytes(2048 - 42))]
+    jumbo = [datagram(bytes(size - 42), port) for port in range(1, 200) for size in (2049, PACKET_MAX)]
+    clean = [*FRAMES[:2000], *jumbo]
     assert bed.passed(clean) == clean
     assert_confined(bed.program_pid(), "net_raw")
     first, second, third = Connection(1), Connection(2), Connection(3)
@@ -79,7 +81,7 @@ def test_the_ids_alerts_once_and_never_drops(folder: Path) -> None:
         *map(connection.send, (b"MAR", b"KER", b" more")),
         connection.send(b"", True),
     ]
-    frames.append(datagram(b"LAST", src="fd00::1", dst="fd00::2"))
+    frames.append(datagram(bytes(9000) + b"LAST", src="fd00::1", dst="fd00::2"))
     assert bed.passed(frames) == frames
     assert [(one["signature"], one["severity"], one["src"], one["is_blocked"]) for one in bed.alerts(2)] == [
         ("found MARKER", "high", "10.0.0.1", False),
@@ -158,8 +160,10 @@ def test_verdicts_distinguish_drops_from_failures(tmp_path: Path) -> None:
     # The flow bit makes equal frames get different verdicts.
     good = datagram(b"good")
     assert judge.verdicts([good, good, datagram(b"BAD"), good]) == [True, True, False, False]
+    jumbo = [datagram(bytes(9000) + word, 2000) for word in (b"fine", b"BAD")]
+    assert judge.verdicts(jumbo) == [True, False]
     with pytest.raises(VerdictError, match="size"):
-        judge.verdicts([bytes(3000)])
+        judge.verdicts([bytes(PACKET_MAX + 1)])
     program._process.send_signal(signal.SIGSTOP)
     os.waitpid(program._process.pid, os.WUNTRACED)
     judge._timeout_s = 0.01
