@@ -29,6 +29,7 @@ from apps.chains.agent.fast.exits import PROBE, TRACED
 from apps.chains.agent.shared.plane import IDLE_TICK_S, PlaneContext
 from apps.chains.agent.shared.reports import OverflowShares, percentile
 from apps.chains.agent.shared.saved_tables import Tables
+from apps.chains.engine.packets.replies import too_big_frame
 from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.return_path import direction_of
 from apps.chains.engine.plane.shim import HEADER_BYTES, Malformed, shim_decode
@@ -369,6 +370,9 @@ class ClassifierLoop:
         flow.counters["in"] += 1
         if len(frame) > self._plane.frame_max:
             flow.counters.update(dropped=1, too_long=1)
+            room_bytes = min(self._fabric.frame_max - HEADER_BYTES, PACKET_MAX)
+            if error := too_big_frame(frame, room_bytes):
+                self._send(flow.side, error)
             return
         if flow.epoch == flow.wanted and not flow.held:
             self._launch(path, flow, frame, now_us)

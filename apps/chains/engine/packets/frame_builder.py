@@ -20,7 +20,8 @@ class FrameParts:
         tag: VLAN control information, ``None`` for no tag.
         fragment: IPv4 flags and offset (the 16 bits as on the wire).
         has_udp_checksum: ``False`` sends 0, "none".
-        icmp: type and code of ICMP or ICMPv6; ``None`` for an echo request.
+        icmp: type and code of ICMP or ICMPv6; ``None`` for an echo request. ``src_port`` and ``seq`` fill the
+            two words behind the checksum.
     """
 
     src: bytes

@@ -22,6 +22,8 @@ _DONT_FRAGMENT: Final = 0x4000
 _ICMPV6_FIRST_INFORMATIONAL: Final = 128
 # By IP version: protocol, then type and code of "communication administratively prohibited".
 _PROHIBITED: Final = {4: (ICMP, (3, 13)), 6: (ICMPV6, (1, 1))}
+# Likewise, of "fragmentation needed" (RFC 1191) and "packet too big" (RFC 8201).
+_TOO_BIG: Final = {4: (ICMP, (3, 4)), 6: (ICMPV6, (2, 0))}
 
 
 class Reply(NamedTuple):
@@ -38,9 +40,7 @@ def reply_frame(original: bytes, reply: Reply) -> bytes | None:
     packet = parse(original[:ORIGINAL_BYTES])
     if not _may_get_reply(packet):
         return None
-    addresses, data = packet.addresses(), bytes(packet.data)
-    half = len(addresses) // 2
-    parts = FrameParts(addresses[half:], addresses[:half], packet.proto, b"", fragment=_DONT_FRAGMENT)
+    data, parts = bytes(packet.data), _addressed_back(packet)
     if reply.payload is not None:
         if packet.proto != UDP:
             return None
@@ -51,7 +51,31 @@ def reply_frame(original: bytes, reply: Reply) -> bytes | None:
     else:
         proto, icmp = _PROHIBITED[packet.ip_version]
         parts = replace(parts, proto=proto, icmp=icmp, payload=data[packet.l3 : packet.end])
-    # The link header keeps the VLAN tags.
+    return _on_link_of(packet, parts)
+
+
+def too_big_frame(original: bytes, frame_max: int) -> bytes | None:
+    """Return the ICMP error that asks a sender for frames of ``frame_max`` bytes; ``None`` if it must get none."""
+    packet = parse(original[:ORIGINAL_BYTES])
+    if not _may_get_reply(packet):
+        return None
+    proto, icmp = _TOO_BIG[packet.ip_version]
+    quote = bytes(packet.data[packet.l3 : packet.end])
+    mtu = frame_max - packet.l3
+    return _on_link_of(
+        packet, replace(_addressed_back(packet), proto=proto, icmp=icmp, seq=mtu, payload=quote)
+    )
+
+
+def _addressed_back(packet: Packet) -> FrameParts:
+    addresses = packet.addresses()
+    half = len(addresses) // 2
+    return FrameParts(addresses[half:], addresses[:half], packet.proto, b"", fragment=_DONT_FRAGMENT)
+
+
+def _on_link_of(packet: Packet, parts: FrameParts) -> bytes:
+    """The link header keeps the VLAN tags."""
+    data = bytes(packet.data)
     return data[6:12] + data[:6] + data[12 : packet.l3] + build_frame(parts)[14:]
 
 

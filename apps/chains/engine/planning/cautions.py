@@ -41,7 +41,8 @@ def _sizes(chain: Chain) -> list[str]:
     added, found = ADDED_BYTES * len(adding), []
     if chain.packet_bytes - _ETHERNET_BYTES + added > FABRIC_ROOM:
         found.append(
-            f"Packets of {chain.packet_bytes:g} bytes are dropped: the fabric carries at most {FABRIC_ROOM}."
+            f"Packets of {chain.packet_bytes:g} bytes need a jumbo fabric to reach separate servers. "
+            f"Without one, hosts are asked to send at most {FABRIC_ROOM}."
         )
     if adding:
         found.append(

@@ -4,8 +4,11 @@ import random
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
+from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.syscalls import inside_network
-from tests.device.chains.agent.attachment.box import SERVER, running_box
+from tests.device.chains.agent.attachment.box import SERVER, SERVER_6, running_box
 from tests.device.chains.agent.attachment.offloading import (
     FIREWALL,  # a fixture
     FLOWS,  # a fixture
@@ -53,3 +56,21 @@ def test_rings_are_replaced_when_the_mtu_outgrows_their_slots(tmp_path):
             wire.check()
         assert not box.arrivals(SERVER, 23), "the firewall still applies"
         assert box.forwarder_pid() == pid
+
+
+@pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
+@in_namespace
+def test_hosts_with_jumbo_frames_learn_the_mtu_of_the_fabric(tmp_path, is_router):
+    with running_box(tmp_path, is_router=is_router) as box:
+        for name in ("fabric0", "fabric1"):
+            ip(f"link set {name} mtu 1600")
+        for host, name in ((box.client, "lan0"), (box.server, "wan0")):
+            ip(f"link set {name} mtu 9000")
+            with inside_network(host):
+                ip("link set eth0 mtu 9000")
+        box.deploy(chain_of(("ids", "ids", {"signatures": [{"name": "marker", "pattern": "no-such-text"}]})))
+        box.wait_passes()
+        for target in (SERVER, SERVER_6):
+            box.transfer(target, 1_000_000)
+            with inside_network(box.client):
+                assert " mtu 1562" in run_command(["ip", "route", "get", target])
