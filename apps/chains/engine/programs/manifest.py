@@ -90,6 +90,7 @@ class Manifest:
     collector: str = ""
     intercept_port: str = ""
     intercept_bypass: str = ""
+    keeps_connections: bool = False
 
     @property
     def is_two_sided(self) -> bool:

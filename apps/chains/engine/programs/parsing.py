@@ -44,6 +44,7 @@ _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
     "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
     "needs", "rule_syntax", "log", "release_after_packets", "collector", "intercept_port", "intercept_bypass",
+    "keeps_connections",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
@@ -98,6 +99,7 @@ def manifest_of(value: object, source: str) -> Manifest:
         if "intercept_port" in row
         else "",
         intercept_bypass=_intercept_bypass(row, names, reload),
+        keeps_connections=_keeps_connections(row),
         deduplicate_s=number_of("deduplicate_s", row.get("deduplicate_s", 0), 0, 3600),
         output=[
             output_rule_of(at, item, [f"params.{name}" for name in names])
@@ -236,6 +238,13 @@ def _intercept_bypass(row: Mapping[str, Any], names: Collection[str], reload: Re
     if not placeholders(template):
         networks_of("intercept_bypass", template)
     return template
+
+
+def _keeps_connections(row: Mapping[str, Any]) -> bool:
+    is_on = flag_of("keeps_connections", row.get("keeps_connections", False))
+    if is_on and "intercept_port" not in row:
+        raise InvalidInputError("keeps_connections", "needs intercept_port")
+    return is_on
 
 
 def _log(value: object) -> Log:

@@ -19,7 +19,7 @@ def _signal(field: str, text: str) -> str:
 
 
 _READERS: Final[Mapping[str, Reader]] = {
-    **dict.fromkeys(("normalises", "profile.drops", "needs.network"), parse_flag),
+    **dict.fromkeys(("normalises", "keeps_connections", "profile.drops", "needs.network"), parse_flag),
     **dict.fromkeys(
         ("service_us", "timeout_s", "deduplicate_s", "release_after_packets", "needs.memory_mb"),
         parse_quantity,

@@ -1,8 +1,9 @@
 """Keeps a proxy from accepting connections that the server would not accept.
 
-Otherwise a client never tries the server's next address. So a SYN goes to the server itself, unless that has accepted a
-connection lately, and a copy waits here. A refusal goes to the client. An acceptance goes to the proxy's kernel, which
-resets that connection, and the proxy gets the copy. If a copy is lost, the client repeats its SYN.
+Otherwise a client never tries the server's next address, and a cache serves clients that a firewall keeps from the
+server. So a SYN goes to the server itself, unless that has accepted a connection of this client lately, and a copy
+waits here. A refusal goes to the client. An acceptance goes to the proxy's kernel, which resets that connection, and
+the proxy gets the copy. If there is no copy, the client repeats its SYN.
 
 All functions are about the frame of the last ``find_pair``.
 """
@@ -17,9 +18,9 @@ from nfvportal.datapath.plane.memory import load64, store64
 from nfvportal.datapath.plane.records import Record, room, word
 from nfvportal.datapath.plane.system_calls import memcpy
 
-SERVERS_MAX: Final = 16_384
+ACCEPTED_MAX: Final = 65_536
 ACCEPTS_FOR_NS: Final = 10_000_000_000
-# A longer SYN has data, which the server must not get twice.
+# A longer SYN has data, and gets no copy.
 _SYN_BYTES_MAX: Final = 128
 _WAITING_COUNT: Final = 4096
 _HASH_MASK: Final = (1 << 48) - 1
@@ -37,7 +38,7 @@ class WaitingSyn(Record):
 class Handshakes(Record):
     """Of one proxy."""
 
-    servers = word()  # a flow table: when each last accepted a connection
+    accepted = word()  # a flow table, by client and server: when a connection was last accepted
     waiting = room(_WAITING_COUNT * WaitingSyn.BYTES)
 
 
@@ -52,11 +53,13 @@ def _place(handshakes: int, intercept: int) -> tuple[int, int]:
 @compiled
 def asks_server(handshakes: int, intercept: int, frame: int, size: int, type_at: int, at_ns: int) -> int:
     """Return whether a client's frame is a SYN that goes to the server itself; if so, keep its copy."""
-    if load64(intercept + Intercept.flags) & (SYN | ACK | RST) != SYN or size > _SYN_BYTES_MAX:
+    if load64(intercept + Intercept.flags) & (SYN | ACK | RST) != SYN:
         return 0
-    server = flow_get(0, load64(handshakes + Handshakes.servers), intercept + Intercept.server, 0)
-    if server and at_ns - load64(server + VALUE) < ACCEPTS_FOR_NS:
+    pair = flow_get(0, load64(handshakes + Handshakes.accepted), intercept + Intercept.key, 0)
+    if pair and at_ns - load64(pair + VALUE) < ACCEPTS_FOR_NS:
         return 0
+    if size > _SYN_BYTES_MAX:
+        return 1
     waiting, connection = _place(handshakes, intercept)
     memcpy(waiting + WaitingSyn.frame, frame, size)
     moved = strip_header(intercept, waiting + WaitingSyn.frame, type_at, 1)
@@ -80,8 +83,8 @@ def note_acceptance(handshakes: int, intercept: int, at_ns: int) -> int:
     """Look at a frame from the server's side; return the ``WaitingSyn`` that the proxy now gets, or 0."""
     if load64(intercept + Intercept.flags) & (SYN | ACK | RST) != SYN | ACK:
         return 0
-    servers, key = load64(handshakes + Handshakes.servers), intercept + Intercept.server
-    store64((flow_get(0, servers, key, 1) or flow_add(0, servers, key)) + VALUE, at_ns)
+    accepted, key = load64(handshakes + Handshakes.accepted), intercept + Intercept.key
+    store64((flow_get(0, accepted, key, 1) or flow_add(0, accepted, key)) + VALUE, at_ns)
     waiting, connection = _place(handshakes, intercept)
     if load64(waiting + WaitingSyn.connection) != connection:
         return 0

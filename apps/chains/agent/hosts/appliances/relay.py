@@ -6,7 +6,7 @@ from ipaddress import IPv4Network, IPv6Network
 
 from apps.chains.agent.fast.coalescing import Joined
 from apps.chains.agent.fast.senders import Sender
-from apps.chains.agent.hosts.appliances.handshakes import SERVERS_MAX, Handshakes
+from apps.chains.agent.hosts.appliances.handshakes import ACCEPTED_MAX, Handshakes
 from apps.chains.agent.hosts.appliances.intercept import PAIRS_MAX, Intercept, bypass_rows
 from apps.chains.agent.hosts.appliances.relay_loop import (
     CLOSED,
@@ -45,7 +45,7 @@ class PortRelay:
         with host.owned:
             self._memory, self._bursts = SharedMemory(Relay.BYTES), (Burst(), Burst(), Burst())
             self._pairs = SharedFlowTable(PAIRS_MAX if intercept_port else 1, 0, bytes, bytes)
-            self._servers = number_table(SERVERS_MAX if intercept_port else 1)
+            self._accepted = number_table(ACCEPTED_MAX if intercept_port else 1)
         self._memory.fill(
             {
                 Intercept.port: intercept_port,
@@ -55,7 +55,7 @@ class PortRelay:
             Relay.intercept,
         )
         self._memory.write(Relay.intercept + Intercept.bypass, bypass_rows(bypass))
-        self._memory.set(Relay.handshakes + Handshakes.servers, self._servers.address)
+        self._memory.set(Relay.handshakes + Handshakes.accepted, self._accepted.address)
 
     def follow(self, fabric: Fabric | None = None) -> None:
         """Address what the ports put out to the classifier of the host's newest lane."""

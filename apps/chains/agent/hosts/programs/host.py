@@ -21,6 +21,7 @@ from apps.chains.agent.hosts.confinement import NFTABLES, program_confinement
 from apps.chains.agent.hosts.confining import confine
 from apps.chains.agent.hosts.programs.collector import CollectorRelay
 from apps.chains.agent.hosts.programs.installed import manifest_named
+from apps.chains.agent.hosts.programs.kept_connections import ConnectionKeeper
 from apps.chains.agent.hosts.programs.namespace import Space
 from apps.chains.agent.hosts.programs.proxy import Announcements, Proxy
 from apps.chains.agent.hosts.programs.supervisor import Supervisor
@@ -223,6 +224,8 @@ class ProgramHost(Host):
         confine(program_confinement(workspace.manifest, workspace.directory, workspace.reads))
         if relay:
             relay.start()
+        if workspace.manifest.keeps_connections:
+            ConnectionKeeper(workspace.directory).start()
         supervisor = Supervisor(
             workspace,
             space,

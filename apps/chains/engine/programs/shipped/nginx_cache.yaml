@@ -6,6 +6,7 @@ description: >
 attachment: two_sided
 intercept_port: "{{ params.port }}"
 intercept_bypass: "{{ params.bypass }}"
+keeps_connections: true
 requires: {nginx: nginx}
 service_us: 15
 needs: {memory_mb: 1024}
@@ -29,7 +30,7 @@ parameters:
     bypass:
       type: array
       title: Servers to bypass
-      description: Addresses or prefixes whose connections pass unchanged, such as servers with a Windows login (NTLM).
+      description: Addresses or prefixes whose connections pass unchanged.
       maxItems: 64
       items: {type: string, format: ip-network}
 
@@ -75,11 +76,14 @@ files:
         listen {{ params.port }};
         listen [::]:{{ params.port }};
         access_log events status;
+        set $is_kept 0;
+        if (-f kept/$connection) { set $is_kept 1; }
         location / {
           auth_request /.nfvportal-invalidate;
           proxy_pass http://127.0.0.1:1;
           proxy_set_header Nfvportal-Client $remote_addr;
           proxy_set_header Nfvportal-Server $origin:$server_port;
+          proxy_set_header Nfvportal-Connection $login;
           proxy_set_header Host $http_host;
           proxy_set_header Upgrade $http_upgrade;
           proxy_set_header Connection $connection_mode;
@@ -114,8 +118,13 @@ files:
       map $server_addr $origin { ~: [$server_addr]; default $server_addr; }
       map $request_method $is_head { HEAD 1; default 0; }
       map $http_cache_control $wants_fresh { ~*no-cache|no-store|max-age=0 1; default 0; }
+      # A Windows login holds for a connection, whose later requests name no user. The agent keeps it; nothing is cached.
+      map $is_kept:$http_authorization $login {
+        '~*^(1:|0:(NTLM|Negotiate) )' '$connection $remote_addr $origin:$server_port';
+        default '';
+      }
       # With a cache, nginx would remove a request's conditions.
-      map $http_if_none_match$http_if_modified_since$http_if_match$http_if_unmodified_since$http_if_range $cache {
+      map $login$http_if_none_match$http_if_modified_since$http_if_match$http_if_unmodified_since$http_if_range $cache {
         '' pages;
         default off;
       }
@@ -124,18 +133,25 @@ files:
       server {
         listen 127.0.0.1:1;
         location / {
-          proxy_pass http://$http_nfvportal_server;
-          proxy_bind $http_nfvportal_client;
+          proxy_pass http://$next_hop;
+          proxy_bind $source;
+          proxy_set_header Nfvportal-Connection $http_nfvportal_connection;
           proxy_set_header Nfvportal-Client '';
           proxy_set_header Nfvportal-Server '';
           proxy_set_header Host $http_host;
           proxy_set_header Upgrade $http_upgrade;
-          proxy_set_header Connection $connection_mode;
+          proxy_set_header Connection $server_connection_mode;
           proxy_buffering off;
           proxy_ignore_headers X-Accel-Redirect X-Accel-Buffering X-Accel-Limit-Rate X-Accel-Charset;
           add_header X-Accel-Buffering $is_stored always;
           add_header X-Accel-Expires $expires_at always;
         }
+      }
+      map $http_nfvportal_connection $next_hop { '' $http_nfvportal_server; default 127.0.0.1:3; }
+      map $http_nfvportal_connection $source { '' $http_nfvportal_client; default ''; }
+      map $http_nfvportal_connection|$http_upgrade $server_connection_mode {
+        '~^[^|]+\|$' keep-alive;
+        default $connection_mode;
       }
       # What is not stored is not buffered either, so streams pass as they are sent.
       map $is_shared$has_lifetime$fits $is_stored { 111 yes; default no; }

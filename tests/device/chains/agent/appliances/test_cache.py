@@ -1,10 +1,13 @@
 """The caching proxy: it serves what it may, and breaks nothing that works without it."""
 
+import base64
 import contextlib
+import hashlib
 import http.client
 import http.server
 import socket
 import socketserver
+import struct
 import threading
 from pathlib import Path
 
@@ -23,6 +26,7 @@ from tests.support.waiting import PATIENCE_S, wait_until
 
 PASSES, WEB = (0, FILE_DIGEST, ""), f"http://{SERVER}"
 INTRANET, CLOSED, NARROW = "192.0.2.21", "192.0.2.22", ("198.51.100.2", "2001:db8:3::2")
+WINDOWS, GUEST = "192.0.2.23", "10.1.0.11"
 CACHE = shipped_manifests()["nginx_cache"]
 
 
@@ -139,6 +143,9 @@ def test_what_works_without_the_cache_works_with_it(tmp_path):
         with inside_network(box.server):
             for address in (INTRANET, CLOSED):
                 ip(f"address add {address}/24 dev eth0")
+            hook = "type filter hook input priority 0"
+            denial = f"ip saddr {GUEST} tcp dport 80 reject with tcp reset"
+            run_command(["nft", f"table ip own {{ chain input {{ {hook}; {denial}; }}; }}"])
             for address in (SERVER, INTRANET):
                 server = socketserver.ThreadingTCPServer((address, 80), _Application)
                 server.is_over, server.text, server.daemon_threads = is_over, b"old", True
@@ -150,6 +157,9 @@ def test_what_works_without_the_cache_works_with_it(tmp_path):
                 socket.create_connection((CLOSED, 80), PATIENCE_S)
 
             assert [ask("/note") for _ in range(2)] == [(200, b"old", "MISS"), (200, b"old", "HIT")]
+            ip(f"address add {GUEST}/24 dev eth0")
+            with pytest.raises(ConnectionRefusedError):  # so it gets no cached page either
+                socket.create_connection((SERVER, 80), PATIENCE_S, (GUEST, 0))
             assert ask("/note", "PUT", b"new")[0] == 204
             assert [ask("/note") for _ in range(2)] == [(200, b"new", "EXPIRED"), (200, b"new", "HIT")]
 
@@ -167,7 +177,71 @@ def test_what_works_without_the_cache_works_with_it(tmp_path):
                 link.shutdown(socket.SHUT_WR)
                 assert link.makefile("rb").read().endswith(b"new")
 
-            # NTLM needs several requests on one connection to the server.
+            # Only a bypassed server gets several requests on one connection.
             for address, counts in ((SERVER, [b"1", b"1"]), (INTRANET, [b"1", b"2"])):
                 link = http.client.HTTPConnection(address, timeout=PATIENCE_S)
                 assert [link.request("GET", "/count") or link.getresponse().read() for _ in counts] == counts
+        windows_logins_stay_with_their_users(box)
+
+
+class _WindowsServer(_Application):
+    """Logs a connection in, as IIS does. It responds before it reads the body, and allows caching."""
+
+    user, is_challenged = None, False
+    CHALLENGE = base64.b64encode(b"NTLMSSP\0" + struct.pack("<I8xI16x", 2, 0x202)).decode()
+
+    def do_GET(self):
+        scheme, _, token = self.headers.get("Authorization", "").partition(" ")
+        message, challenge = base64.b64decode(token), "NTLM"
+        if message[8:9] == b"\1":
+            self.is_challenged, challenge = True, f"{scheme} {self.CHALLENGE}"
+        elif message[8:9] == b"\3" and self.is_challenged:
+            size, _, at = struct.unpack_from("<HHI", message, 36)
+            self.user = message[at : at + size]
+        assert "Nfvportal-Connection" not in self.headers
+        if self.user is None:
+            self._begin(401, {"WWW-Authenticate": challenge, "Content-Length": 0})
+        size = len(self.rfile.read(int(self.headers.get("Content-Length", 0))))
+        if self.user is not None:
+            body = b"%s %s %d" % (self.user, self.client_address[0].encode(), size)
+            self._begin(200, {"Content-Length": len(body), "Cache-Control": "max-age=600"})
+            self.wfile.write(body)
+
+    do_POST = do_GET  # noqa: N815
+
+
+def log_in(link, scheme, kind, user=b"", body=None):
+    message = b"NTLMSSP\0" + struct.pack("<I24xHHI", kind, len(user), len(user), 44) + user
+    headers = {"Authorization": f"{scheme} {base64.b64encode(message).decode()}"} if kind else {}
+    link.request("POST" if body else "GET", "/me", body, headers)
+    response = link.getresponse()
+    return response.status, response.read().decode()
+
+
+def windows_logins_stay_with_their_users(box):
+    class Server(socketserver.ThreadingTCPServer):
+        daemon_threads = True
+
+    with inside_network(box.server):
+        ip(f"address add {WINDOWS}/24 dev eth0")
+        servers = [Server((WINDOWS, 80), _WindowsServer)]
+        Server.address_family = socket.AF_INET6
+        servers.append(Server((SERVER_6, 80), _WindowsServer))
+    for server in servers:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+    for host, client in ((WINDOWS, CLIENT), (f"[{SERVER_6}]", CLIENT_6)):
+        digest = hashlib.sha256(f"carol {client} 0".encode()).hexdigest()
+        assert curl(box.client, f"http://{host}/me", "--ntlm", "-u", "carol:secret") == (0, digest, "")
+    with inside_network(box.client):
+        # Several users of one host, as on a terminal server.
+        first, second, third = (http.client.HTTPConnection(WINDOWS, timeout=PATIENCE_S) for _ in range(3))
+        assert log_in(first, "", 0) == log_in(first, "NTLM", 1, body=FILE) == (401, "")
+        assert log_in(second, "Negotiate", 1) == log_in(third, "NTLM", 3, b"nobody") == (401, "")
+        assert log_in(first, "NTLM", 3, b"ann", FILE) == (200, f"ann {CLIENT} {len(FILE)}")
+        assert log_in(second, "Negotiate", 3, b"bob") == (200, f"bob {CLIENT} 0")
+        for link, user in ((first, "ann"), (second, "bob")) * 2:
+            assert log_in(link, "", 0) == (200, f"{user} {CLIENT} 0")
+        for number in range(1, 100):  # a client cannot name another's connection
+            link = http.client.HTTPConnection(WINDOWS, timeout=PATIENCE_S)
+            link.request("GET", "/me", headers={"Nfvportal-Connection": f"{number} {CLIENT} {WINDOWS}:80"})
+            assert link.getresponse().status == 401

@@ -45,6 +45,7 @@ def manifest(**fields: object) -> Manifest:
         ({"output": [{"regex": "a", "alert": {"signature": "a"}}]}, "alert.proto.*required"),
         ({"intercept_port": 80}, "intercept_port.*needs the attachment two_sided"),
         ({"attachment": "two_sided", "intercept_port": 70000}, "intercept_port.*65535"),
+        ({"keeps_connections": True}, "keeps_connections.*needs intercept_port"),
         ({"intercept_bypass": "192.0.2.1"}, "intercept_bypass.*needs intercept_port"),
         (
             {"attachment": "two_sided", "intercept_port": 80, "intercept_bypass": ["10.0.0.1/8"]},
