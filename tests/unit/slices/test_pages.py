@@ -39,3 +39,11 @@ def test_editing_keeps_all_other_fields(network, admin_client):
     assert "dscp" in submit(admin_client, "/slices/s1/edit/", "save", dscp=99).context["form"].errors
     submit(admin_client, "/slices/s1/edit/", "save", days="Sat-Mon")
     assert Slice.objects.get().request == before | {"window": window | {"days": ["mon", "sat", "sun"]}}
+
+
+@pytest.mark.parametrize("state", ["active", "scheduled", "failed"])
+def test_a_slice_that_is_not_active_names_the_protection_that_it_lacks(network, admin_client, state):
+    create()
+    Slice.objects.update(state=state, requires_encryption=True, functions=[{"type": "monitor"}])
+    warning = "can flow without its functions and over unencrypted links"
+    assert (warning in admin_client.get("/slices/s1/").text) == (state != "active")
