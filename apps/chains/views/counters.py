@@ -29,6 +29,17 @@ _COUNTS: Final = {
     "merge": "Merged",
 }
 _FAULTS: Final = {"timeout": "Timeouts", "lost": "Lost", "late": "Late", "conflict": "Conflicts"}
+# Counters of traffic that an NF passes without inspecting all of it.
+_UNINSPECTED: Final = {
+    "long_http_bodies": "HTTP bodies beyond 100 kB",
+    "unparsed_flows": "flows that it cannot parse",
+    "unparsed_packets": "packets that it cannot parse or track",
+    "stream_gaps": "gaps in TCP streams",
+    "memcap_drops": "segments without memory",
+    "capture_drops": "packets that it was too slow to read",
+    "released_flows": "released flows",
+    "mptcp_unknown_packets": "MPTCP packets without a known connection",
+}
 
 
 def counters_part(request: HttpRequest, chain: Chain) -> HttpResponse:
@@ -50,6 +61,7 @@ def counters_part(request: HttpRequest, chain: Chain) -> HttpResponse:
         "errors": [
             f"{_label(hop)} on {hop['device']}: {hop['nf_error']}" for hop in there if hop.get("nf_error")
         ],
+        "uninspected": list(_uninspected(there)),
         "nf_counters": _nf_counters_table(there),
         "histograms": _histograms_table(there),
     }
@@ -128,6 +140,14 @@ def _replies(counters: Json) -> str:
         f"Replies to dropped packets: {sent:,} sent, {suppressed:,} suppressed "
         "(rate limit, or packets such as multicast that get none)."
     )
+
+
+def _uninspected(hops: list[HopData]) -> Iterator[str]:
+    for hop in hops:
+        counters = hop.get("nf_counters", {})
+        parts = [f"{words}: {counters[name]:,}" for name, words in _UNINSPECTED.items() if counters.get(name)]
+        if parts:
+            yield f"{_label(hop)} on {hop['device']} has inspected some traffic only in part ({'; '.join(parts)})."
 
 
 def _nf_counters_table(hops: list[HopData]) -> Table:

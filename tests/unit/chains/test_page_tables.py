@@ -170,7 +170,7 @@ def test_counters_show_hops_histograms_and_what_the_kernel_carries(viewer):
         "nf": ["edge/monitor", None],
         "late": [2, 0],
         "nf_error": [MARKUP, None],
-        "nf_counters": [{"hits": 7}, None],
+        "nf_counters": [{"unparsed_flows": 7}, None],
     }
     ingest_server_samples(device_id("dc-server-1"), server_columns(row, **changes))
     page = viewer.get("/chains/edge/?part=counters").text
@@ -179,11 +179,12 @@ def test_counters_show_hops_histograms_and_what_the_kernel_carries(viewer):
         ("1 monitor", "dc-server-1", "100"),
         ("2 mirror", "dc-server-1", "90"),
     ]
-    assert rows(page, "nf-counters") == [["1 monitor", "dc-server-1", "hits", "7"]]
+    assert rows(page, "nf-counters") == [["1 monitor", "dc-server-1", "unparsed_flows", "7"]]
     assert rows(page, "histogram-rows") == [["1 monitor", "70", "20", "90"]]
     assert '<span class="fault-count">2</span>' in page
     assert MARKUP not in page
     for sentence in (
+        "only in part (flows that it cannot parse: 7)",
         "The kernel steers",
         "Packets forwarded there: 1,500.",
         "one frame can stand",

@@ -35,6 +35,9 @@ _OPTIONAL: Final = (*_PORTS, "severity", "rule_id", "is_blocked", "rule")
 _UNKNOWN_PROTOCOL: Final = 255
 COUNTER_NAME: Final = re.compile(r"[!-~][ -~]*")
 COUNT: Final = re.compile(r"[0-9]{1,19}")
+_SUM: Final = re.compile(r"[0-9]{0,19}(?: [+-] [0-9]{0,19})*")
+_TERM: Final = re.compile(r"(?:(-) )?([0-9]+)")
+_MEMBER_COUNT: Final = re.compile(r'": ([0-9]{1,19})[,}]')
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,12 +124,28 @@ class OutputParser:
 
     def _count(self, templates: Mapping[str, str], values: Mapping[str, Any], *, is_added: bool) -> None:
         for name_template, template in templates.items():
-            name, count = render_text(name_template, values)[:NAME_LENGTH_MAX], render_text(template, values)
-            is_valid = (
-                COUNTER_NAME.fullmatch(name) and name not in RESERVED_COUNTERS and COUNT.fullmatch(count)
-            )
-            if is_valid and (name in self.counters or len(self.counters) < COUNTERS_MAX):
-                self.counters[name] = int(count) + (self.counters.get(name, 0) if is_added else 0)
+            name = render_text(name_template, values)[:NAME_LENGTH_MAX]
+            count = count_of(render_text(template, values))
+            if count is None or not COUNTER_NAME.fullmatch(name) or name in RESERVED_COUNTERS:
+                continue
+            if name in self.counters or len(self.counters) < COUNTERS_MAX:
+                self.counters[name] = count + (self.counters.get(name, 0) if is_added else 0)
+
+
+def count_of(text: str) -> int | None:
+    """Return the value of a counter's filled template; ``None`` if it has none.
+
+    An object of JSON stands for the sum of its numbers, and a missing field in a sum for 0.
+
+    >>> [count_of(text) for text in ("7", "7 +  - 1", '{"a": 1, "b": {"c": 2}}', "", " - 1", "one")]
+    [7, 6, 3, None, None, None]
+    """
+    if text.startswith("{"):
+        return sum(map(int, _MEMBER_COUNT.findall(text)))
+    if not text or not _SUM.fullmatch(text):
+        return None
+    total = sum(int(f"{sign}{digits}") for sign, digits in _TERM.findall(text))
+    return total if total >= 0 else None
 
 
 class Deduplicator:

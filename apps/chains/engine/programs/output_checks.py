@@ -6,8 +6,8 @@ from typing import Final
 
 from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.nfs.severities import parse_severity
-from apps.chains.engine.programs.output import COUNT, COUNTER_NAME, OutputRule
-from apps.chains.engine.programs.templates import placeholders, render_text
+from apps.chains.engine.programs.output import COUNT, COUNTER_NAME, OutputRule, count_of
+from apps.chains.engine.programs.templates import placeholders, with_placeholders_as
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.documents import flag_or_text
 from nfvportal.common.inputs.values import MAX_PORT, quoted
@@ -70,8 +70,7 @@ def _check_alert_field(path: str, name: str, template: str) -> None:
 def _check_counter(path: str, name: str, template: str) -> None:
     if not placeholders(name) and not COUNTER_NAME.fullmatch(name):
         raise InvalidInputError(path, "a counter's name must be printable ASCII")
-    constant = render_text(template, {})
-    if not COUNT.fullmatch(constant) and (constant or not template):
+    if count_of(with_placeholders_as(template, "1")) is None:
         raise InvalidInputError(
             path, f"must be a whole number of 0 or more, or a placeholder, not {quoted(template)}"
         )

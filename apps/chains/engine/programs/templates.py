@@ -53,6 +53,11 @@ def render_text(template: str, values: Mapping[str, Any]) -> str:
     return _PLACEHOLDER.sub(lambda found: as_text(lookup(values, found[1])), template)
 
 
+def with_placeholders_as(template: str, text: str) -> str:
+    """Fill in one text for all values."""
+    return _PLACEHOLDER.sub(lambda _: text, template)
+
+
 def render_file(template: str, values: Mapping[str, Any]) -> str:
     """Fill in values as JSON, which is also YAML, unless they are marked ``raw``.
 

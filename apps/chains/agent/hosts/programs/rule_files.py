@@ -101,11 +101,7 @@ class _Rewriter:
         self._manifest, self._initial = manifest, initial
         self._is_for_open_flows = bool(params.get("applies_to_open_flows")) and manifest.is_inline
         self._releases_flows = releases_flows(params)
-        # A passive Suricata stops inspecting a connection that a drop rule has matched.
-        self._actions = {
-            sid: "alert" if action == "drop" and not manifest.is_inline else action
-            for sid, action in params.get("signature_actions", {}).items()
-        }
+        self._actions = params.get("signature_actions", {})
         self._drop_patterns = params.get("drop_rules", ()) if manifest.nf_type.profile.drops else ()
         lowest = params.get("drop_severity", "none") if manifest.nf_type.profile.drops else "none"
         self._drop_severities = _SEVERITIES[1 : _SEVERITIES.index(lowest) + 1]
@@ -150,6 +146,9 @@ class _Rewriter:
     def _changed(self, rule: str, chosen: str) -> str:
         if action := (self._actions and self._actions.get(rule_text.sid_of(rule))) or chosen:
             rule = rule_text.with_action(rule, action)
+        if rule and not self._manifest.nf_type.profile.drops:
+            # Even where it cannot drop, Suricata stops inspecting a connection that a drop rule has matched.
+            rule = rule_text.with_action(rule, "alert")
         if self._releases_flows:
             rule = rule_text.announcing(rule)
         if not rule_text.drops_at_flow_start(rule):

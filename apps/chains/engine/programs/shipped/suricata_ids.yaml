@@ -125,6 +125,8 @@ output:
   # The agent adds the rules of this group.
   - json: {event_type: alert, alert.gid: 2000000054}
     release: {proto: "{{ proto }}", src: "{{ src_ip }}", src_port: "{{ src_port }}", dst: "{{ dest_ip }}", dst_port: "{{ dest_port }}"}
+  - json: {event_type: alert, alert.gid: 2000000056}
+    add: {long_http_bodies: 1}
   - json: {event_type: alert}
     alert:
       signature: "{{ alert.signature }}"
@@ -143,13 +145,15 @@ output:
       proto: {IPv6-ICMP: icmpv6}
   - json: {event_type: stats}
     set:
-      rules_loaded: "{{ stats.detect.engines.0.rules_loaded }}"
+      rules_loaded: "{{ stats.detect.engines.0.rules_loaded }} - 1" # without the last of portal.rules
       rules_failed: "{{ stats.detect.engines.0.rules_failed }}"
       flows: "{{ stats.flow.total }}"
       capture_drops: "{{ stats.capture.kernel_drops }}"
       stream_gaps: "{{ stats.tcp.reassembly_gap }}"
       memcap_drops: "{{ stats.tcp.segment_memcap_drop }}"
-log: {file: eve.json, max_mb: 50, omit: '"event_type":"stats"|"gid":2000000054,'}
+      unparsed_flows: "{{ stats.app_layer.error }}"
+      unparsed_packets: "{{ stats.decoder.invalid }} + {{ stats.flow.memcap }} + {{ stats.tcp.ssn_memcap_drop }}"
+log: {file: eve.json, max_mb: 50, omit: '"event_type":"stats"|"gid":200000005[46],'}
 
 links:
   classification.config:
@@ -162,6 +166,8 @@ links:
 files:
   portal.rules: |
     {{ params.rules | raw }}
+
+    alert http any any -> any any (msg:"Body reaches the limit"; filesize:>102399; gid:2000000056; sid:2000000056;)
   capture.yaml: |
     %YAML 1.1
     ---

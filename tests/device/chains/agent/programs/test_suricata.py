@@ -90,6 +90,31 @@ def test_the_ids_alerts_once_and_never_drops(folder: Path) -> None:
     bed.close()
 
 
+@pytest.mark.parametrize("slug", ["suricata_ids", "suricata_inline_ids"])
+@with_tool("suricata")
+def test_an_ids_goes_on_after_a_drop_rule_and_counts_what_it_cannot_inspect(slug: str) -> None:
+    bed = Bed(slug, {"rules": rule("FIRST", 1, proto="tcp") + rule("SECOND", 2, proto="tcp")})
+    attack = Connection(1)
+    frames = attack.handshake()
+    for word in (b"FIRST", b"SECOND"):
+        # Without stream.inline, Suricata inspects a stream in acknowledged chunks.
+        frames += [attack.send(word.ljust(4000)), attack.send(b"", True), attack.send(b"")]
+    for port, size_bytes in ((2, 90_000), (3, 150_000)):
+        web = Connection(port)
+        frames += [*web.handshake(), web.send(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")]
+        frames.append(web.send(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % size_bytes, True))
+        for _ in range(size_bytes // 1000):
+            frames += [web.send(b"x" * 1000, True), web.send(b"")]
+    garbled = Connection(4)
+    frames += [*garbled.handshake(), garbled.send(b"SSH-2.0-a\r\n"), garbled.send(b"SSH-2.0-b\r\n", True)]
+    frames += [garbled.send(bytes(40)), garbled.send(b"", True), datagram(b"truncated")[:-4]]
+    assert bed.passed(frames) == frames
+    assert [(one["rule_id"], one["is_blocked"]) for one in bed.alerts(2)] == [("1", False), ("2", False)]
+    bed.wait_for(rules_loaded=2, long_http_bodies=1, unparsed_flows=1, unparsed_packets=1)
+    assert len(bed.told("nf_alert")) == 2
+    bed.close()
+
+
 @with_tool("suricata")
 def test_rules_and_rule_files_reload_without_restart_or_loss(folder: Path) -> None:
     path = folder / "suricata/site.rules"
