@@ -94,7 +94,7 @@ files:
           proxy_cache_convert_head off;
           proxy_cache_methods GET;
           proxy_cache_max_range_offset 0;
-          proxy_no_cache $http_authorization $http_upgrade $is_head;
+          proxy_no_cache $http_authorization $is_personal $http_upgrade $is_head;
           proxy_cache_bypass $http_authorization $http_upgrade $http_pragma $wants_fresh;
           add_header X-Cache-Status $upstream_cache_status always;
         }
@@ -116,6 +116,9 @@ files:
         return 200;
       }
       map $server_addr $origin { ~: [$server_addr]; default $server_addr; }
+      # A cookie may be a login. Only a server that says so lets others have the response.
+      map $http_cookie $is_personal { '' 0; default $is_not_public; }
+      map $upstream_http_cache_control $is_not_public { ~*public|s-maxage 0; default 1; }
       map $request_method $is_head { HEAD 1; default 0; }
       map $http_cache_control $wants_fresh { ~*no-cache|no-store|max-age=0 1; default 0; }
       # A Windows login holds for a connection, whose later requests name no user. The agent keeps it; nothing is cached.

@@ -110,6 +110,7 @@ class _Application(http.server.BaseHTTPRequestHandler):
         else:
             body = {"/large": FILE, "/count": b"%d" % self.request_count}.get(self.path, self.server.text)
             caching = "no-cache" if self.path in ("/unsure", "/count") else "max-age=600"
+            caching += ", public" * (self.path == "/logo")
             age = {"Age": "590"} if self.path == "/aged" else {}
             self._begin(200, {"Content-Length": len(body), "Cache-Control": caching, "ETag": '"1"', **age})
             self.wfile.write(body)
@@ -162,6 +163,9 @@ def test_what_works_without_the_cache_works_with_it(tmp_path):
                 socket.create_connection((SERVER, 80), PATIENCE_S, (GUEST, 0))
             assert ask("/note", "PUT", b"new")[0] == 204
             assert [ask("/note") for _ in range(2)] == [(200, b"new", "EXPIRED"), (200, b"new", "HIT")]
+
+            for path, status in (("/account", "MISS"), ("/logo", "HIT")):
+                assert [ask(path, Cookie="user=ann")[2], ask(path)[2]] == ["MISS", status]
 
             assert [ask("/large") for _ in range(2)] == [(200, FILE, "MISS")] * 2
             assert [ask("/aged") for _ in range(2)] == [(200, b"new", "MISS"), (200, b"new", "REVALIDATED")]
