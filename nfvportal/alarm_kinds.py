@@ -157,6 +157,16 @@ ALARMS = {
         description="A disk of a portal server that holds its state, PostgreSQL or Valkey is over 90 % full. "
         "Free some space. The disk of a separate database server is not checked.",
     ),
+    "health.backup_missing": AlarmKind(
+        "No recent backup",
+        "warning",
+        0,
+        0,
+        "/",
+        flaps=0,
+        description="A server's latest nightly backup failed, or the newest backup is over 30 hours old. "
+        "Fix the cause in the message; the server retries every hour.",
+    ),
     "health.backlog": AlarmKind(
         "Portal is behind",
         "warning",

@@ -335,6 +335,8 @@ MANIFEST = AppManifest(
             "finish the demo's set-up and adapt its traffic",
             when="nfvportal.portal.demo.tasks:demo_work",
         ),
+        Periodic("health.back_up", 600, "jobs", "write the nightly backup when it is due"),
+        Periodic("health.check_backups", 1800, "notices", "raise an alarm when the newest backup is old"),
         Periodic("health.heartbeat_control", 5, "control", "heartbeat of the scheduler and control queue"),
         Periodic("health.heartbeat_engine", 5, "engine", "heartbeat of the engine queue"),
         Periodic("health.heartbeat_jobs", 5, "jobs", "heartbeat of the jobs queue"),
@@ -427,6 +429,7 @@ MANIFEST = AppManifest(
         "inventory.DeviceMark": "deleted when the device has been computed",
         "inventory.QueuedSummary": "deleted when stored; a full table takes no more",
         "inventory.SeedRecord": "one row per object of the lab's topologies",
+        "servers.Backup": "rotated with the files",
         "servers.KeyFingerprint": "one row per key",
         "servers.Server": "one row per server",
         "storage.FileChunk": "deleted with its file",
@@ -435,7 +438,7 @@ MANIFEST = AppManifest(
         "sessions.Session": "expired ones are cleared every day",
     },
     # A restored portal may run on other servers, and a backup never contains uploaded files.
-    backup_excludes=["servers_server", "storage_filechunk", "storage_storedfile"],
+    backup_excludes=["servers_backup", "servers_server", "storage_filechunk", "storage_storedfile"],
     kernel_needs={
         "inventory.confinement": KernelNeed(
             "Code that parses traffic", ["confinement"], "is only partly confined"
@@ -452,6 +455,10 @@ MANIFEST = AppManifest(
             "`KIND=OPENS/CLOSES`, separated by commas, such as `health.backlog=300/60`",
             check="nfvportal.portal.alarms.delays:check_delays",
         ),
+        "BACKUP_DIR": Setting(
+            "backups", "the directory for automatic backups; a relative path starts at the data directory"
+        ),
+        "BACKUP_KEEP": Setting(7, "how many nightly backups each server keeps; the newest always stays"),
         "REQUIRE_SECOND_FACTOR": Setting(
             False, "whether every account that has a password must use two-factor authentication"
         ),

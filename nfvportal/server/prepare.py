@@ -124,6 +124,7 @@ def main() -> None:
     if options.copies:
         copies_make(options.copies, report_fd)
     from django.conf import settings
+    from django.core.management import CommandError
 
     from nfvportal.portal.runtime.servers.keys import KeyMismatchError
     from nfvportal.portal.runtime.servers.start import preparing_alone
@@ -142,12 +143,12 @@ def main() -> None:
     try:
         storage_check()
         wait_for_servers()
-        with preparing_alone(lambda: progress.write("waiting for another server to prepare the database")):
+        with preparing_alone(lambda: progress.write("waiting for another server or a backup")):
             timed("migrations", lambda: migrate(progress))
             report["password"] = timed("administrator", lambda: admin_ensure(settings.PATHS.password_unseen))
             if options.demo:
                 timed("demo inventory", seed)
-    except (SuperviseError, KeyMismatchError) as error:
+    except (SuperviseError, KeyMismatchError, CommandError) as error:
         sys.exit(str(error))
     timed("desired states", reconcile)
     with os.fdopen(report_fd, "w") as out:

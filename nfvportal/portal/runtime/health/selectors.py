@@ -13,13 +13,16 @@ from django.conf import settings
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db import DatabaseError, connection
 from django.db.migrations.executor import MigrationExecutor
+from django.template.defaultfilters import filesizeformat
 from django.utils import timezone
 
 from nfvportal.lab.client import LabClient, LabRefused, LabUnavailable
 from nfvportal.plugins.queues import QUEUES
 from nfvportal.portal.jobs.models import Job, JobState
 from nfvportal.portal.runtime.health.heartbeats import heartbeat_ages_s, server_ages_s, valkey, waiting_counts
+from nfvportal.portal.runtime.servers.backup_status import backup_problem, newest_backup
 from nfvportal.portal.runtime.servers.keys import keys_problem
+from nfvportal.portal.runtime.servers.models import Backup
 from nfvportal.portal.web.rest.outages import full_disk_words
 
 STALE_S = 15.0
@@ -44,6 +47,7 @@ def part_health() -> list[PartData]:
     parts.append(_part("postgres", "PostgreSQL", _postgres))
     parts.append(_part("valkey", "Valkey", _valkey))
     parts.append(_part("disk", "Disk", _disk))
+    parts.append(_part("backups", "Backups", _backups))
     parts.extend(_servers())
     parts.extend(_workers())
     parts.append(_part("agents", "Agents", _agents))
@@ -107,6 +111,17 @@ def _disk() -> tuple[PartState, str]:
     return (
         ("ok", words) if disk.free > FREE_MIN * disk.total else ("degraded", f"{words}; free some disk space")
     )
+
+
+def _backups() -> tuple[PartState, str]:
+    if not Backup.objects.exists():
+        return "off", "none yet; the first is due 10 minutes after the portal's start"
+    newest = newest_backup()
+    problem = backup_problem()
+    if problem or newest is None:
+        return "degraded", problem
+    size = filesizeformat(newest.size_bytes)
+    return "ok", f"newest {newest.created_at:%Y-%m-%d %H:%M} UTC, {size}, on {newest.server}: {newest.path}"
 
 
 def _migrations() -> tuple[PartState, str]:

@@ -1,4 +1,4 @@
-"""The servers that have used this database, and the fingerprints of their keys."""
+"""The servers that have used this database, the fingerprints of their keys, and their backups."""
 
 from django.db import models
 from django.db.models.functions import Now
@@ -29,3 +29,21 @@ class KeyFingerprint(models.Model):
 
     def __str__(self) -> str:
         return f"{self.setting} {self.fingerprint}"
+
+
+class Backup(models.Model):
+    """An automatic backup on a server's disk or, with an ``error``, that server's latest attempt."""
+
+    class Kind(models.TextChoices):
+        NIGHTLY = "nightly"
+        MIGRATION = "migration"
+
+    server = models.CharField(max_length=255)
+    kind = models.CharField(max_length=16, choices=Kind.choices)
+    path = models.TextField(blank=True)
+    size_bytes = models.BigIntegerField(default=0)
+    error = models.TextField(blank=True)
+    created_at = models.DateTimeField(auto_now_add=True)
+
+    def __str__(self) -> str:
+        return f"{self.server}:{self.path}"

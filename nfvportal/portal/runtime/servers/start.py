@@ -64,8 +64,23 @@ def preparing_alone(on_wait: Callable[[], None]) -> Iterator[None]:
     try:
         yield
     finally:
-        if connection.connection is not None and connection.is_usable():  # otherwise the lock is gone already
-            _lock("pg_advisory_unlock")
+        _unlock()
+
+
+@contextmanager
+def preparing_if_free() -> Iterator[bool]:
+    """Take the lock of ``preparing_alone`` without waiting, and yield whether it was free."""
+    is_free = _lock("pg_try_advisory_lock")
+    try:
+        yield is_free
+    finally:
+        if is_free:
+            _unlock()
+
+
+def _unlock() -> None:
+    if connection.connection is not None and connection.is_usable():  # otherwise the lock is gone already
+        _lock("pg_advisory_unlock")
 
 
 def _lock(function: str) -> bool:
