@@ -19,6 +19,7 @@ from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.services import Actor
 from nfvportal.portal.jobs.each import for_each
+from nfvportal.portal.notices.addresses import origin_of
 from nfvportal.portal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
 from nfvportal.portal.web.live.publish import encode
 
@@ -62,7 +63,11 @@ def subscription_create(
     with transaction.atomic():
         row.save(force_insert=True)
         audit_record(
-            actor=user, action="mptcp.subscription_create", subject=url, before=None, after={"kinds": kinds}
+            actor=user,
+            action="mptcp.subscription_create",
+            subject=origin_of(url),
+            before=None,
+            after={"kinds": kinds},
         )
     return row, secret
 
@@ -78,17 +83,18 @@ def subscription_update(*, row: Subscription, url: str, kinds: list[str], secret
         InvalidInputError: a field breaks its limit.
     """
     _check(url, kinds)
-    before = {"url": row.url, "kinds": row.kinds}
-    after = {"url": url, "kinds": kinds}
+    before = {"url": origin_of(row.url), "kinds": row.kinds}
     sealed = {"secret_sealed": seal(secret)} if secret else {}
     with transaction.atomic():
-        Subscription.objects.filter(pk=row.pk).update(**after, **sealed, is_active=True, failure_count=0)
+        Subscription.objects.filter(pk=row.pk).update(
+            url=url, kinds=kinds, **sealed, is_active=True, failure_count=0
+        )
         audit_record(
             actor=user,
             action="mptcp.subscription_update",
-            subject=url,
+            subject=origin_of(url),
             before=before,
-            after={**after, "has_new_secret": bool(secret)},
+            after={"url": origin_of(url), "kinds": kinds, "has_new_secret": bool(secret)},
         )
 
 
@@ -103,7 +109,11 @@ def subscription_delete(*, row: Subscription, user: Actor) -> None:
     """Remove a subscription."""
     with transaction.atomic():
         audit_record(
-            actor=user, action="mptcp.subscription_delete", subject=row.url, before={"id": row.pk}, after=None
+            actor=user,
+            action="mptcp.subscription_delete",
+            subject=origin_of(row.url),
+            before={"id": row.pk},
+            after=None,
         )
         row.delete()
 

@@ -39,12 +39,15 @@ every_release = pytest.mark.parametrize("release", RELEASES)
 first_release = pytest.mark.parametrize("release", ["a82d4e8"])
 
 # Columns that an upgrade may rewrite or replace; other tests here check what became of them.
-RECOMPUTED = {"inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes"}}
+RECOMPUTED = {
+    "inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes"},
+    "audit_auditentry": {"subject"},  # a webhook's URL loses its path
+}
 REWRITTEN = {
     **dict.fromkeys(RELEASES, RECOMPUTED),
     "a82d4e8": {
         **RECOMPUTED,
-        "audit_auditentry": {"before", "after"},  # secrets are masked
+        "audit_auditentry": {"subject", "before", "after"},  # secrets are masked
         "chains_chain": {"definition"},  # secrets are encrypted, as in the next two
         "chains_chainrevision": {"definition"},
         "chains_plan": {"inputs"},

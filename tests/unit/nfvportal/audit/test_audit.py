@@ -11,6 +11,7 @@ from django.contrib.auth.models import User
 from django.db import DatabaseError, connection, transaction
 from django.test import Client, RequestFactory
 
+from apps.mptcp.services.webhooks import subscription_create, subscription_delete, subscription_update
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.audit.services import audit_record
 from tests.support.people import session_client, token_client
@@ -65,6 +66,32 @@ def test_secrets_of_old_entries_go_once_and_the_log_stays_closed() -> None:
     assert after == {"nfs": [{"type": "vpn", "params": {"key": "secret"}}], "title": "Web"}
     with pytest.raises(DatabaseError, match="append-only"), transaction.atomic():
         old.delete()
+
+
+def test_tokens_in_the_urls_of_old_entries_are_masked() -> None:
+    recipient = {"name": "noc", "address_shown": "json://CANARY@example.org/CANARY"}
+    _entry(action="notices.recipient_update", subject="noc/day", before=recipient, after=recipient)
+    url = "https://example.org:8443/CANARY?key=CANARY"
+    _entry(action="mptcp.subscription_update", subject=url, before={"url": url})
+    migration = import_module("nfvportal.portal.audit.migrations.0004_no_tokens_in_old_addresses")
+    with connection.schema_editor() as editor:
+        migration.tokens_remove(apps, editor)
+    masked = {"name": "noc", "address_shown": "json://example.org"}
+    assert list(AuditEntry.objects.values_list("subject", "before", "after")) == [
+        ("https://example.org:8443", {"url": "https://example.org:8443"}, None),
+        ("noc/day", masked, masked),
+    ]
+    with pytest.raises(DatabaseError, match="append-only"), transaction.atomic():
+        AuditEntry.objects.update(subject="")
+
+
+def test_a_webhook_is_audited_without_its_path() -> None:
+    url = "https://example.org/CANARY"
+    row, _ = subscription_create(url=url, kinds=[], after=None, user="ann")
+    subscription_update(row=row, url=f"{url}2", kinds=[], secret="", user="ann")
+    subscription_delete(row=row, user="ann")
+    assert list(AuditEntry.objects.values_list("subject", flat=True)) == 3 * ["https://example.org"]
+    assert "CANARY" not in str(list(AuditEntry.objects.values()))
 
 
 def test_entry_outlives_its_user() -> None:
