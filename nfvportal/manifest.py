@@ -374,6 +374,7 @@ MANIFEST = AppManifest(
             rows=500_000,
             per="device_id",
             rows_per=20_000,
+            kind="type",
             only={"dispatched_at__isnull": False},
         ),
         # As long as a removed machine may stay in storage.
@@ -383,7 +384,7 @@ MANIFEST = AppManifest(
         "notices.Notice": Retention(at="created_at", days=90, rows=50_000, only={"retry_at": None}),
         "interfaces.ActionRun": Retention(at="created_at", days=90),
         "automation.Match": Retention(
-            at="received_at", days=90, rows=200_000, only={"undo_at": None, "undo_event": ""}
+            at="received_at", days=90, rows=200_000, kind="rule_id", only={"undo_at": None, "undo_event": ""}
         ),
         "config.ConfigRun": Retention(at="created_at", days=2, rows=500),
         "notices.Silence": Retention(at="ends_at", days=365, only={"repeats": ""}),

@@ -1,13 +1,14 @@
 """What the agent still has to tell the portal, within a bound.
 
-Events stay until acknowledged, across reconnects; the oldest are dropped, and counted, beyond the bound. Samples are
-only worth their freshness: they wait in a short queue and are dropped, and counted, when the portal is away.
+Events stay until acknowledged, across reconnects. Beyond the bound, the oldest of the most numerous type are dropped
+and counted, so that a flood of alerts displaces nothing else. Samples are only worth their freshness: they wait in a
+short queue and are dropped, and counted, when the portal is away.
 A role's ``<role>.state`` event replaces its predecessor: only the newest state matters.
 """
 
 import json
 import threading
-from collections import OrderedDict, deque
+from collections import Counter, OrderedDict, deque
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -90,10 +91,17 @@ class Outbox:
                     "data": part,
                 }
             while len(self._events) > self.max_events:
-                self._events.popitem(last=False)
-                self._event_drops += 1
+                self._drop_from_most_numerous()
         self.wake()
         return ids[-1]
+
+    def _drop_from_most_numerous(self) -> None:
+        """Drop the oldest events of the most numerous type; up to 1 % of the bound, since counting reads them all."""
+        ((noisiest, _),) = Counter(frame["event"] for frame in self._events.values()).most_common(1)
+        ids = [event_id for event_id, frame in self._events.items() if frame["event"] == noisiest]
+        for event_id in ids[: max(1, self.max_events // 100)]:
+            del self._events[event_id]
+            self._event_drops += 1
 
     def _changes_of(self, role: str) -> StateChanges:
         lists = DECLARED[role].state_lists if role in DECLARED else ()

@@ -304,6 +304,8 @@ class Retention:
         rows: at most this many are kept, the newest by ``order``.
         per: a column; at most ``rows_per`` rows are kept for each of its values.
         only: a filter; other rows are never deleted.
+        kind: a column whose values do not displace each other: ``rows_per`` counts each separately, and ``rows``
+            shortens the most numerous first.
     """
 
     at: str = ""
@@ -313,6 +315,7 @@ class Retention:
     rows_per: int = 0
     only: Mapping[str, Any] = field(default_factory=dict)
     order: str = "pk"
+    kind: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,7 +29,8 @@ Look up the types in the event log. An event records one occurrence; a condition
 Read events under **Events**, with `GET /api/v1/events/?type=TYPE`, or from the [live stream](rest.md#live-stream). In a message,
 `{{subject}}` is the object concerned, `{{device}}` is the reporting device, and other names are keys of the event's `data`.
 
-Events are kept for {days:g} days, up to {rows:,} in total and {rows_per:,} per device."""
+Events are kept for {days:g} days, up to {rows_per:,} of each type per device. Beyond {rows:,} in total, the most numerous types lose
+their oldest events. So a flood of one type, such as alerts, does not displace the others."""
 
 
 def roles_page() -> Iterator[str]:

@@ -1,5 +1,6 @@
 """Carries out the retention rules of the manifests."""
 
+from collections.abc import Collection
 from datetime import timedelta
 from typing import Any, Final
 
@@ -30,13 +31,35 @@ def table_retain(label: str, keep: Retention) -> int:
     deleted = 0
     if keep.days:
         deleted += rows_delete(rows.filter(**{f"{keep.at}__lt": timezone.now() - timedelta(days=keep.days)}))
-    if keep.rows:
-        deleted += rows_delete(_beyond(rows, keep.order, keep.rows))
     if keep.rows_per:
-        many = rows.values(keep.per).annotate(count=Count("pk")).filter(count__gt=keep.rows_per)
-        for owner in many.values_list(keep.per, flat=True):
-            deleted += rows_delete(_beyond(rows.filter(**{keep.per: owner}), keep.order, keep.rows_per))
+        columns = [keep.per, keep.kind] if keep.kind else [keep.per]
+        many = rows.values(*columns).annotate(count=Count("pk")).filter(count__gt=keep.rows_per)
+        for group in many.values_list(*columns):
+            owned = rows.filter(**dict(zip(columns, group, strict=True)))
+            deleted += rows_delete(_beyond(owned, keep.order, keep.rows_per))
+    if keep.rows and keep.kind:
+        counts = dict(rows.values_list(keep.kind).annotate(count=Count("pk")))
+        share = _fair_share(counts.values(), keep.rows)
+        for kind in (kind for kind, count in counts.items() if count > share):
+            deleted += rows_delete(_beyond(rows.filter(**{keep.kind: kind}), keep.order, share))
+    elif keep.rows:
+        deleted += rows_delete(_beyond(rows, keep.order, keep.rows))
     return deleted
+
+
+def _fair_share(counts: Collection[int], total: int) -> int:
+    """Return the highest limit per kind that keeps the sum within ``total``.
+
+    >>> _fair_share([5, 100, 200], 65), _fair_share([5, 10], 65)
+    (30, 65)
+    """
+    left = total
+    for index, count in enumerate(sorted(counts)):
+        share = left // (len(counts) - index)
+        if count > share:
+            return share
+        left -= count
+    return total
 
 
 def _beyond(rows: QuerySet[Any], order: str, count: int) -> QuerySet[Any]:

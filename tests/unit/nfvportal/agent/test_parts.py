@@ -105,7 +105,7 @@ class OutboxBesideItsTwin(RuleBasedStateMachine):
     def _add(self, event: str) -> None:
         self.kept.append(self.outbox.add_event("wan.gateway", event, {}, 1.0))
         while len(self.kept) > self.BOUND:
-            self.kept.pop(0)
+            self.kept.remove(next(event_id for event_id in self.kept if event_id != self.state_id))
             self.drops += 1
 
     @rule()
@@ -144,6 +144,14 @@ class OutboxBesideItsTwin(RuleBasedStateMachine):
 
 
 TestOutbox = OutboxBesideItsTwin.TestCase
+
+
+def test_a_flood_of_alerts_displaces_no_other_event() -> None:
+    outbox = Outbox("b", max_events=200)
+    failure_id = outbox.add_event("wan.gateway", "wan.link_failed", {}, 1.0)
+    alert_ids = [outbox.add_event("chains.server", "chains.nf_alert", {}, 2.0) for _ in range(501)]
+    assert [frame["id"] for frame in outbox.pending()] == [failure_id, *alert_ids[-199:]]
+    assert outbox.drops.event_count == 302
 
 
 def test_samples_wait_in_a_short_queue_and_are_counted_when_dropped() -> None:

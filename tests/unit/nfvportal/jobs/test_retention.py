@@ -1,5 +1,7 @@
 """No table grows for ever: each says what bounds it, and the limits hold."""
 
+from collections import Counter
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -61,3 +63,22 @@ def test_jobs_go_by_when_they_were_made() -> None:
     ]
     assert table_retain("jobs.Job", Retention(rows=2, order="created_at")) == 3
     assert set(Job.objects.all()) == set(jobs[3:])
+
+
+@pytest.mark.django_db
+def test_a_flood_of_one_type_displaces_no_other_type() -> None:
+    keep = replace(RETENTION["events.Event"], rows=25, rows_per=10)
+    _events(4, device_id=1, type="wan.link_failed")
+    _events(30, device_id=1, type="chains.nf_alert")
+    table_retain("events.Event", keep)
+    assert Counter(Event.objects.values_list("type", flat=True)) == {
+        "wan.link_failed": 4,
+        "chains.nf_alert": 10,
+    }
+    for device_id in (2, 3, 4):
+        _events(10, device_id=device_id, type="chains.nf_alert")
+    table_retain("events.Event", keep)
+    assert Counter(Event.objects.values_list("type", flat=True)) == {
+        "wan.link_failed": 4,
+        "chains.nf_alert": 21,
+    }
