@@ -460,6 +460,9 @@ MANIFEST = AppManifest(
             "backups", "the directory for automatic backups; a relative path starts at the data directory"
         ),
         "BACKUP_KEEP": Setting(7, "how many nightly backups each server keeps; the newest always stays"),
+        "LIVE_CONNECTIONS_PER_USER": Setting(
+            200, "how many live streams, one per open page, a user may have to each web process"
+        ),
         "REQUIRE_SECOND_FACTOR": Setting(
             False, "whether every account that has a password must use two-factor authentication"
         ),

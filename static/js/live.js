@@ -93,7 +93,8 @@ export class LiveStream {
     this.socket = null;
     for (const topic of this.topics.values()) topic.reset();
     const loggedOut = closed.code === 4401 || closed.code === 4403;
-    this.setState("stale", loggedOut ? "logged out" : "no connection to the portal");
+    const reason = closed.code === 4429 ? "too many open pages" : "no connection to the portal";
+    this.setState("stale", loggedOut ? "logged out" : reason);
     const limit = Math.min(RETRY_LAST_MS, RETRY_FIRST_MS * 2 ** this.attempt);
     this.attempt += 1;
     this.retryTimer = setTimeout(() => this.connect(), limit * (0.5 + Math.random() / 2));

@@ -136,6 +136,7 @@ def web_process() -> Iterator[tuple[str, str, dict[str, str]]]:
         environment = {
             **os.environ,
             "DJANGO_SETTINGS_MODULE": os.environ.get("DJANGO_SETTINGS_MODULE", "nfvportal.settings"),
+            "LIVE_CONNECTIONS_PER_USER": str(2 * STRETCH_CLIENTS),
         }
         _manage(environment, "migrate", "--verbosity", "0")
         token = _manage(environment, "shell", "--verbosity", "0", "-c", SET_UP).split()[-1]

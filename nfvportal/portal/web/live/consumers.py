@@ -40,6 +40,7 @@ MAX_MALFORMED: Final = 10
 CLOSE_MALFORMED: Final = 4400
 CLOSE_STRANGER: Final = 4401
 CLOSE_FORBIDDEN: Final = 4403
+CLOSE_TOO_MANY: Final = 4429
 
 REFUSED = Counter("nfvportal_live_refused", "Live stream connections rejected, by reason", ["reason"])
 
@@ -78,6 +79,10 @@ class LiveConsumer:
             await self._close(CLOSE_STRANGER if user is None else CLOSE_FORBIDDEN)
             return
         hub = hub_get()
+        if hub.connection_count(user) >= settings.LIVE_CONNECTIONS_PER_USER:
+            REFUSED.labels("too_many").inc()
+            await self._close(CLOSE_TOO_MANY)
+            return
         client = Client(user, self._send_text, hub.resync)
         hub.join(client)
         tasks = [asyncio.create_task(client.run()), asyncio.create_task(self._check_again(client))]

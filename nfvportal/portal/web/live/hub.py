@@ -91,6 +91,10 @@ class Hub:
         self._pubsub: PubSub | None = None
         self._tasks = [asyncio.create_task(self._listen()), asyncio.create_task(self._beat())]
 
+    def connection_count(self, user: User) -> int:
+        """Return how many browsers and programs of a user are connected to this process."""
+        return sum(client.user.pk == user.pk for client in self._clients)
+
     def join(self, client: Client) -> None:
         """Add a browser."""
         self._clients.add(client)

@@ -8,8 +8,10 @@ from rest_framework.exceptions import ParseError
 from rest_framework.parsers import JSONParser
 
 from nfvportal.common.checks import nested_at_most
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.documents import DEPTH_MAX, read_document
 from nfvportal.common.inputs.text import decode
+from nfvportal.portal.web.rest.typed import MAX_ITEMS
 
 
 class BoundedJSONParser(JSONParser):
@@ -24,7 +26,7 @@ class BoundedJSONParser(JSONParser):
         """Return the body's value.
 
         Raises:
-            InvalidInputError: the body is not JSON, has a duplicate key, or is nested too deeply.
+            InvalidInputError: the body is not JSON, has a duplicate key, is nested too deeply, or is too long a list.
             ParseError: the body is blank.
         """
         data = stream.read()
@@ -37,6 +39,8 @@ class BoundedJSONParser(JSONParser):
         except (ValueError, RecursionError) as error:
             read_document(text, "body", syntax="json")  # slower, but names the line, field and cause
             raise ParseError("the body is not valid JSON") from error
+        if isinstance(value, list) and len(value) > MAX_ITEMS:
+            raise InvalidInputError("body", f"must have at most {MAX_ITEMS} items")
         return nested_at_most("body", value, DEPTH_MAX)
 
 

@@ -5,6 +5,7 @@ Source: RFC 9457 sections 3 and 4. ``errors`` is our extension: one object per o
 
 import logging
 from collections.abc import Mapping
+from itertools import islice
 from typing import Any
 
 from django.conf import settings
@@ -18,6 +19,7 @@ from rest_framework.views import set_rollback
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.base.django_apps import disabled_app_conflict
 from nfvportal.portal.web.rest.outages import trouble_words
+from nfvportal.portal.web.rest.typed import MAX_ERRORS
 
 logger = logging.getLogger(__name__)
 CONTENT_TYPE = "application/problem+json"
@@ -97,7 +99,8 @@ def problem_handler(error: Exception, context: dict[str, Any]) -> Response:
     if isinstance(error, InvalidInputError):
         body = problem(400, str(error), errors=[{"field": error.field, "limit": error.limit}])
     elif isinstance(error, exceptions.ValidationError):
-        body = problem(400, "one or more fields are not valid", errors=list(field_errors("", error.detail)))
+        errors = list(islice(field_errors("", error.detail), MAX_ERRORS))
+        body = problem(400, "one or more fields are not valid", errors=errors)
     elif isinstance(error, PreconditionFailedError):
         body = problem(412, str(error.detail), current_tag=error.current_tag)
         if error.current is not None:

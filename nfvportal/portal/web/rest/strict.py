@@ -11,7 +11,7 @@ from rest_framework.request import Request
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.web.pages.fields import value_kind
 from nfvportal.portal.web.rest.fields import MacField, PortField, RateField, as_validation_error
-from nfvportal.portal.web.rest.typed import typed_data
+from nfvportal.portal.web.rest.typed import MAX_ERRORS, typed_data
 
 PAGE_PARAMETERS = frozenset({"page_size", "cursor"})
 BIGGEST_KEY = 2**63 - 1
@@ -45,7 +45,7 @@ class StrictSerializerMixin:
         fields: dict[str, serializers.Field[Any, Any, Any, Any]] = self.fields  # type: ignore[attr-defined]
         if isinstance(data, dict) or hasattr(data, "keys"):
             known = {name for name, field in fields.items() if not field.read_only}
-            unknown = sorted(set(data.keys()) - known)
+            unknown = sorted(set(data.keys()) - known)[:MAX_ERRORS]
             if unknown:
                 message = f"is not a writable field; writable fields: {', '.join(sorted(known))}"
                 raise serializers.ValidationError({str(name)[:64]: [message] for name in unknown})
@@ -55,8 +55,30 @@ class StrictSerializerMixin:
         return super().to_internal_value(data)  # type: ignore[misc]
 
 
+class BoundedListSerializer(serializers.ListSerializer[Any]):
+    """A list whose validation ends after ``MAX_ERRORS`` invalid items."""
+
+    def to_internal_value(self, data: Any) -> Any:
+        """Validate one list; as a field, this object validates many."""
+        self._invalid_count = 0
+        return super().to_internal_value(data)
+
+    def run_child_validation(self, data: Any) -> Any:
+        """Validate an item, unless the list has enough errors already."""
+        if self._invalid_count >= MAX_ERRORS:
+            return None
+        try:
+            return super().run_child_validation(data)
+        except serializers.ValidationError:
+            self._invalid_count += 1
+            raise
+
+
 class StrictSerializer(StrictSerializerMixin, serializers.Serializer[Any]):
     """A plain serializer that refuses unknown fields."""
+
+    class Meta:
+        list_serializer_class = BoundedListSerializer
 
 
 class StrictModelSerializer(StrictSerializerMixin, serializers.ModelSerializer[Any]):

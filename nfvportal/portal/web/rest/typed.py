@@ -20,6 +20,7 @@ from nfvportal.common.inputs.values import parse_decimal
 _ADDRESS_FIELD: Final = re.compile("address|prefix|subnet|network")
 _NUMBERS: Final = (serializers.IntegerField, serializers.FloatField, serializers.DecimalField)
 MAX_ITEMS: Final = 10_000  # of a list whose field names no limit
+MAX_ERRORS: Final = 100  # of one request
 _MAX_LIST_CHARS: Final = 50 * MAX_ITEMS
 
 

@@ -157,6 +157,18 @@ async def test_topics_that_are_refused_say_why(server: WebServer, token: str, to
         await browser.snapshot("values")
 
 
+async def test_a_user_has_a_limited_number_of_connections(server: WebServer, token: str, settings) -> None:
+    settings.LIVE_CONNECTIONS_PER_USER = 1
+    other_token = await in_database(lambda: token_of(user_make("other", "viewer")))
+    async with follow(server, token) as first:
+        await first.snapshot("values")
+        async with follow(server, token) as second:
+            with pytest.raises(ConnectionClosed, match="4429"):
+                await second.socket.recv()
+        async with follow(server, other_token) as other:
+            await other.snapshot("values")
+
+
 async def test_unsubscribed_topics_fall_silent(server: WebServer, token: str) -> None:
     async with follow(server, token) as browser:
         await browser.snapshot("values")
