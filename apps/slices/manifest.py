@@ -86,6 +86,13 @@ MANIFEST = AppManifest(
             "confirm or roll back slices, and open and close their windows",
             when="apps.slices.tasks:advance_work",
         ),
+        Periodic(
+            "slices.wake",
+            10,
+            "engine",
+            "retry pending slices after a change of the configuration or the network",
+            when="apps.slices.tasks:wake_work",
+        ),
     ],
     bounded_tables={
         "slices.Slice": "created by operators",

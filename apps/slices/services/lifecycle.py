@@ -10,8 +10,9 @@ from itertools import takewhile
 from math import inf
 from typing import Any, Final
 
+from django.core.cache import cache
 from django.db import connection, transaction
-from django.db.models import Q
+from django.db.models import Max, Q, QuerySet
 from django.utils import timezone
 
 from apps.slices.formats.request import FIXED, Json
@@ -25,6 +26,8 @@ from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.config.models import ChangeSet
+from nfvportal.portal.events.models import Event
 from nfvportal.portal.events.services import event_publish
 from nfvportal.portal.interfaces.contract import NotProvidedError, StateConflictError
 from nfvportal.portal.inventory.models import Site
@@ -37,6 +40,17 @@ RETRY_S, MAX_RETRY_S = 10, 3600
 SWEEP_BUDGET_S, SWEEP_LIMIT = 1.5, 200
 # Rejections that are no matter of capacity, as on a portal that was just restored from a configuration file.
 NOT_READY: Final = ("app", "route", "link", "attachment", "device", "window")
+# After these, a pending slice may fit.
+WAKING_EVENTS: Final = (
+    "chains.deployment_removed",
+    "inventory.device_online",
+    "slices.deleted",
+    "slices.suspended",
+    "wan.hearing_again",
+    "wan.link_restored",
+    "wan.link_undrained",
+)
+_WOKEN_BY: Final = "slices:woken_by"
 _LOCK: Final = int.from_bytes(b"slices")
 
 
@@ -152,9 +166,40 @@ def slices_advance() -> None:
                     _step(row)
                     _store(row)
             except (StateConflictError, NotProvidedError, InvalidInputError) as error:
-                Slice.objects.filter(pk=row.pk).update(problem=str(error), due_s=_now_s() + RETRY_S)
+                _postpone(_current(stale), str(error))
 
     for_each(takewhile(lambda _: time.monotonic() < deadline_s, rows), advance, task="slices.advance")
+
+
+def _postpone(row: Slice, problem: str) -> None:
+    """Schedule the next attempt at a step that failed. Admission is costly, so a pending slice backs off."""
+    row.problem = problem
+    if row.state == State.PENDING:
+        row.failure_count += 1
+        _store(row)
+    else:
+        row.due_s = _now_s() + RETRY_S
+        row.save(update_fields=["problem", "due_s"])
+
+
+def slices_wake() -> None:
+    """Restart the back-off of pending slices if the configuration or the network has changed since the last call."""
+    newest_ids = [
+        ChangeSet.objects.aggregate(newest=Max("pk"))["newest"],
+        Event.objects.filter(type__in=WAKING_EVENTS).aggregate(newest=Max("pk"))["newest"],
+    ]
+    if cache.get(_WOKEN_BY) == newest_ids:
+        return
+    with transaction.atomic():
+        if not slices_lock(wait=False):
+            return
+        backing_off().update(failure_count=0, due_s=_now_s())
+    cache.set(_WOKEN_BY, newest_ids, None)
+
+
+def backing_off() -> QuerySet[Slice]:
+    """Return the pending slices whose admission has failed again."""
+    return Slice.objects.filter(state=State.PENDING, failure_count__gt=0)
 
 
 def _step(row: Slice) -> None:
@@ -242,23 +287,24 @@ def _fail(row: Slice, built: Json | None, problem: str) -> None:
 
 
 def _enter(row: Slice, state: State, problem: str = "") -> None:
+    if row.state == State.PENDING or state in (State.ACTIVE, State.SCHEDULED):
+        row.failure_count = 0
     row.state, row.state_since, row.problem = state, timezone.now(), problem
     if state != State.DEPLOYING:
         row.previous = None
-    if state in (State.ACTIVE, State.SCHEDULED):
-        row.failure_count = 0
 
 
 def _store(row: Slice) -> None:
     """Save a slice that was read under the lock, with the time of its next step."""
     now_s = _now_s()
     start_s, end_s = row.period(now_s) or (now_s, now_s)
+    retry_s = now_s + min(MAX_RETRY_S, RETRY_S * 2**row.failure_count)
     due_s = {
-        State.PENDING: now_s + RETRY_S,
+        State.PENDING: min(retry_s, start_s if start_s > now_s else end_s),
         State.SCHEDULED: start_s,
         State.DEPLOYING: now_s,
         State.ACTIVE: end_s if start_s <= now_s else now_s,
-        State.FAILED: min(end_s, now_s + min(MAX_RETRY_S, RETRY_S * 2**row.failure_count)),
+        State.FAILED: min(end_s, retry_s),
         State.EXPIRED: inf,
     }[State(row.state)]
     row.due_s = None if due_s == inf else due_s

@@ -8,11 +8,13 @@ import pytest
 
 from apps.slices.formats.request import FIELDS, request_parse
 from apps.slices.models import Slice
+from apps.slices.tasks import wake
 from apps.wan.models import LinkLatest
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.documents import read_document
 from nfvportal.common.layout import IMPORT_ROOT
 from nfvportal.portal.config.services import config_diff
+from nfvportal.portal.events.models import Event
 from tests.support.configuration import apply, assert_no_change, rejected, traces
 from tests.support.interfaces import act, query, undo
 from tests.support.people import session_client
@@ -108,6 +110,32 @@ def test_a_file_waits_for_measurements_but_not_for_capacity(network, clock):
     assert_no_change(document)
     apply({"slices.slices": [request(2, 45)]}, prune=True)
     assert booked() == [("fiber", 45)]
+
+
+@pytest.mark.slow
+def test_a_pending_slice_backs_off_until_a_link_or_the_configuration_changes(network, clock):
+    LinkLatest.objects.all().delete()
+    apply({"slices.slices": [request(template="broadband")]})
+
+    def next_wait_s():
+        """Make the attempt that is due, and return the time until the next one."""
+        due_s = Slice.objects.get().due_s
+        clock(1, f"{datetime.fromtimestamp(due_s, UTC):%T}")
+        assert advance() == {"s1": "pending"}
+        wake()
+        return Slice.objects.get().due_s - due_s
+
+    wake()
+    assert [next_wait_s() for _ in range(10)] == [20, 40, 80, 160, 320, 640, 1280, 2560, 3600, 3600]
+    apply({"sites": [{"name": "another"}]})
+    wake()
+    assert next_wait_s() == 20
+    links_measure()
+    assert advance() == {"s1": "pending"}
+    Event.objects.create(type="wan.link_restored", at=datetime.now(UTC))
+    wake()
+    assert advance() == {"s1": "deploying"}
+    assert Slice.objects.get().failure_count == 0
 
 
 def test_times_in_yaml_need_no_quotes(network):
