@@ -82,6 +82,8 @@ def celery_make(**options: Any) -> Celery:
         task_serializer="json",
         accept_content=["json"],
         worker_prefetch_multiplier=1,
+        # A replacement process that is not up by then is killed. On a busy server, the default of 4 s kills them all.
+        worker_proc_alive_timeout=60,
         worker_hijack_root_logger=False,
         worker_send_task_events=False,
         timezone="UTC",
