@@ -5,9 +5,12 @@ import os
 import re
 import sys
 from collections.abc import Mapping
+from pathlib import Path
 from pkgutil import resolve_name
 
 from nfvportal import __version__
+from nfvportal.common.layout import IS_CHECKOUT
+from nfvportal.datapath.linux.cpu import NUMPY_FOR_OLD_CPUS, lacks_x86_64_v2
 from nfvportal.plugins.discovery import AppError
 from nfvportal.plugins.registry import registry
 
@@ -27,6 +30,8 @@ def main() -> None:
     if name in {"version", "--version"}:
         print(f"nfvportal {__version__}")
         return
+    if problem := _numpy_problem():
+        sys.exit(problem)
     try:
         standalone = registry().commands.get(name)
     except AppError as error:
@@ -37,6 +42,25 @@ def main() -> None:
         gc.enable()
         sys.exit(run(sys.argv[2:]))
     _run_django(name)
+
+
+def _numpy_problem() -> str:
+    """Return what to do if the installed NumPy cannot run on this CPU. Importing it may kill the process."""
+    if not lacks_x86_64_v2():
+        return ""
+    from importlib.metadata import version
+
+    from packaging.requirements import Requirement
+
+    if version("numpy") in Requirement(NUMPY_FOR_OLD_CPUS).specifier:
+        return ""
+    folder = Path(sys.executable).parent
+    install = f"{folder}/uv pip install --python {sys.executable}" if IS_CHECKOUT else f"{folder}/pip install"
+    return (
+        f"nfvportal cannot start: NumPy {version('numpy')} needs a CPU with x86-64-v2, which this one lacks.\n"
+        "In a virtual machine, choose the CPU type host or x86-64-v2. Otherwise install an older NumPy:\n"
+        f"  {install} '{NUMPY_FOR_OLD_CPUS}'"
+    )
 
 
 def _run_django(name: str) -> None:

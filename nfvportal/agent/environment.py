@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from nfvportal.datapath.linux.commands import at_normal_priority
+from nfvportal.datapath.linux.cpu import NUMPY_FOR_OLD_CPUS, lacks_x86_64_v2
 
 # In the agent's folder: the environment in use, and the one that is being built.
 CURRENT, STAGED = "venv", "venv.new"
@@ -110,11 +111,18 @@ def _install(python: str, wanted: Mapping[str, str], present: set[str]) -> set[s
         print(f"Installing {name} from PyPI", flush=True)
         # With the others named, pip keeps their versions compatible.
         requirements = [f"{each}>={wanted[each]}" for each in (*sorted(installed), name)]
-        if subprocess.run([python, "-P", *_PIP_INSTALL, *requirements], check=False).returncode == 0:
+        if _pip_install(python, requirements):
             installed.add(name)
         else:
             print(f"Could not install {name}.", file=sys.stderr)
     return installed
+
+
+def _pip_install(python: str, requirements: list[str]) -> bool:
+    # A constraint also holds where NumPy is only a dependency, and installs nothing by itself.
+    constraints = NUMPY_FOR_OLD_CPUS if lacks_x86_64_v2() else ""
+    command = [python, "-P", *_PIP_INSTALL, "--constraint", "/dev/stdin", *requirements]
+    return subprocess.run(command, input=constraints, text=True, check=False).returncode == 0
 
 
 def _rebuild(folder: Path, wanted: Mapping[str, str], working: set[str]) -> None:

@@ -10,11 +10,12 @@ OUR_PYTHON = f"python{sysconfig.get_python_version()}"
 OTHER_VERSION = f"3.{sys.version_info.minor - 1}"
 
 
-def write_wheel(index: Path, name: str, version: str, files: Mapping[str, str]) -> None:
+def write_wheel(index: Path, name: str, version: str, files: Mapping[str, str], needs: str = "") -> None:
     info = f"{name}-{version}.dist-info"
+    requirement = f"Requires-Dist: {needs}\n" if needs else ""
     contents = {
         **files,
-        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n",
+        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{requirement}",
         f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
     }
     contents[f"{info}/RECORD"] = "".join(f"{path},,\n" for path in (*contents, f"{info}/RECORD"))

@@ -8,6 +8,8 @@ import re
 from collections.abc import Collection, Sequence
 from typing import ClassVar, Final
 
+from nfvportal.datapath.linux.cpu import lacks_x86_64_v2
+
 logger = logging.getLogger(__name__)
 # Up to this many patterns, one search for each is faster than one pass for all.
 _SINGLE_SEARCHES_MAX: Final = 12
@@ -112,11 +114,12 @@ class HyperscanMatcher(Matcher):
 
 def matcher_for(patterns: Sequence[bytes]) -> Matcher:
     """Return the fastest matcher that works on this machine."""
-    if patterns:
+    # On an older CPU, Hyperscan kills the process with an illegal instruction.
+    if patterns and not lacks_x86_64_v2():
         try:
             return HyperscanMatcher(patterns)
         except ImportError:
             pass
-        except Exception as error:  # its errors differ between versions; one cause is a CPU without SSSE3
+        except Exception as error:  # its errors differ between versions
             logger.warning("Hyperscan failed, so signatures are matched in Python: %s", error)
     return WordMatcher(patterns) if len(patterns) > _SINGLE_SEARCHES_MAX else Matcher(patterns)

@@ -16,6 +16,7 @@ import pytest
 from nfvportal.agent import environment, packages
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.role import end_task
+from nfvportal.datapath.linux import cpu
 from nfvportal.plugins import AgentRole
 from nfvportal.portal.fleet.agent_archive import agent_archive
 from tests.support.waiting import wait_until
@@ -74,6 +75,15 @@ def test_a_library_is_added_in_place_after_pip_is_restored(folder):
     environment.ensure(folder, {**WANTED, "extra": "1"})
     assert imports(folder, "frob, extra, pip")
     assert (folder / "venv").stat().st_ino == inode
+
+
+def test_a_cpu_without_x86_64_v2_gets_an_older_numpy_also_as_a_dependency(folder, tmp_path, monkeypatch):
+    write_wheel(folder / "index", "numpy", "2.4.6", {"numpy/__init__.py": "raise RuntimeError('X86_V2')"})
+    write_wheel(folder / "index", "numba", "0.68", {"numba/__init__.py": "import numpy"}, needs="numpy")
+    monkeypatch.setattr(cpu, "CPU_INFO", tmp_path / "cpuinfo")
+    cpu.CPU_INFO.write_text("processor\t: 0\nflags\t\t: fpu sse sse2 pni cx16 lahf_lm\n")
+    environment.ensure(folder, {**WANTED, "numba": "0.68"})
+    assert imports(folder, "frob, numba")
 
 
 def test_a_rebuild_that_would_lose_a_library_changes_nothing(folder):
