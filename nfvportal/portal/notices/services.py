@@ -56,7 +56,7 @@ def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
             raise InvalidInputError("address", LostSecret.ADVICE)
         if not recipient.address:
             raise InvalidInputError(
-                "address", "is required, e.g. mailto://USER:PASSWORD@mail.example.net?to=noc@example.net"
+                "address", "is required, e.g. mailtos://USER:PASSWORD@mail.example.net?to=noc@example.net"
             )
         if not secret:
             return

@@ -14,9 +14,10 @@ import ssl
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from datetime import datetime, timedelta
 from functools import cache
+from itertools import chain, zip_longest
 from threading import Timer
 from typing import Final, NamedTuple
 from urllib.parse import SplitResult, urlsplit
@@ -28,6 +29,8 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.sdk.tls import client_context
 
 TAKEN_WITHIN_S: Final = 10.0
+# For an address that is not the host's last. It allows for two lost SYNs.
+CONNECT_WITHIN_S: Final = 4.0
 RETRY_FIRST_S: Final = 1.0
 RETRY_CAP_S: Final = 300.0
 # Who sends has marked its row until then: longer than any message takes, so that nobody sends it twice.
@@ -119,8 +122,10 @@ def checked_connection(
     host, is_tls = parts.hostname or "", parts.scheme == "https"
     kind = http.client.HTTPSConnection if is_tls else http.client.HTTPConnection
     port = parts.port or kind.default_port
-    left_s = max(0.001, deadline_s - time.monotonic())
-    plain = socket.create_connection(proxy[:2], left_s) if proxy else _socket(host, port, deadline_s)
+    if proxy:
+        plain = _connect(_addresses(proxy.host, proxy.port, deadline_s), proxy.port, deadline_s)
+    else:
+        plain = _socket(host, port, deadline_s)
     with closing(kind(host, port)) as connection, closing(plain), closing(plain.dup()) as guarded:
         # A time-out of the socket begins anew with each byte.
         guard = Timer(max(0.0, deadline_s - time.monotonic()), guarded.shutdown, [socket.SHUT_RDWR])
@@ -169,13 +174,27 @@ def _socket(host: str, port: int, deadline_s: float) -> socket.socket:
     allowed = [address for address in found if _is_allowed(address)]
     if not allowed:
         raise InvalidInputError("url", _forbidden(found[0]))
-    for address in allowed:
-        try:
-            return socket.create_connection((address, port), max(0.001, deadline_s - time.monotonic()))
-        except OSError:
-            if address == allowed[-1]:
-                raise
-    raise AssertionError
+    return _connect(allowed, port, deadline_s)
+
+
+def _connect(addresses: list[str], port: int, deadline_s: float) -> socket.socket:
+    """Connect to the first address that responds. A broken path often drops silently, so none gets all the time.
+
+    The families alternate, as in RFC 8305, section 4.
+    """
+    preferred = [address for address in addresses if (":" in address) == (":" in addresses[0])]
+    others = [address for address in addresses if address not in preferred]
+    *earlier, last = filter(None, chain.from_iterable(zip_longest(preferred, others)))
+    for address in earlier:
+        with suppress(OSError):
+            link = socket.create_connection((address, port), min(CONNECT_WITHIN_S, _left_s(deadline_s) / 2))
+            link.settimeout(_left_s(deadline_s))
+            return link
+    return socket.create_connection((last, port), _left_s(deadline_s))
+
+
+def _left_s(deadline_s: float) -> float:
+    return max(0.001, deadline_s - time.monotonic())
 
 
 def _is_allowed(address: str) -> bool:

@@ -6,14 +6,17 @@ import signal
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from importlib import import_module
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 from django.db import connection
 from django.utils import timezone
 
 from nfvportal.portal.alarms.models import Alarm, Incident
-from nfvportal.portal.notices import services
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.notices import services, webhooks
 from nfvportal.portal.notices.models import Notice, Recipient
 from nfvportal.portal.notices.services import WEBHOOK, notice_dispatch, notice_send
 from nfvportal.portal.notices.webhooks import signature, webhook_post
@@ -140,3 +143,34 @@ def test_internal_addresses_are_called_only_where_that_is_allowed(listener: List
 def test_answers_are_not_shown(listener: Listener, answer: int) -> None:
     listener.answers = [answer]
     assert webhook_post(listener.url, SECRET, b"{}") == f"HTTP status {answer}"
+
+
+def test_a_host_is_reached_at_its_second_address(listener: Listener, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A listener with a full backlog drops SYNs, as a broken path does."""
+    port, resolve = urlsplit(listener.url).port, socket.getaddrinfo
+
+    def both(host, *arguments, **options):
+        addresses = ("127.0.0.2", "127.0.0.1") if host == "hooks.example" else (host,)
+        return [row for address in addresses for row in resolve(address, *arguments, **options)]
+
+    monkeypatch.setattr(socket, "getaddrinfo", both)
+    monkeypatch.setattr(webhooks, "CONNECT_WITHIN_S", 0.05)
+    with socket.create_server(("127.0.0.2", port), backlog=0), socket.create_connection(("127.0.0.2", port)):
+        assert webhook_post(f"http://hooks.example:{port}/", SECRET, b"{}", within_s=60) == ""
+    assert len(listener.got) == 1
+
+
+def test_paths_in_old_delivery_errors_are_masked() -> None:
+    error = "Max retries exceeded with url: /CANARY (Caused by a timeout)"
+    masked = error.replace("/CANARY", "…")
+    notice_make("http://127.0.0.1:9/", error=error, text=error)
+    Alarm.objects.create(kind="notices.not_taken", key="recipient:1", words=error)
+    data = {"kind": "notices.not_taken", "words": error}
+    event = Event.objects.create(type="alarms.opened", at=timezone.now(), data=data)
+    migration = import_module("nfvportal.portal.notices.migrations.0006_errors_without_paths")
+    with connection.cursor() as cursor:
+        for statement in migration.STATEMENTS:
+            cursor.execute(statement)
+    event.refresh_from_db()
+    assert Notice.objects.values_list("error", "text").get() == (masked, masked)
+    assert (Alarm.objects.get().words, event.data["words"]) == (masked, masked)
