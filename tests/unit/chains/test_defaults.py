@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.formats.chain_file import chain_file_read, chain_file_write
 from apps.chains.formats.definition import definition_parse
 from apps.chains.mapping import definition_of
@@ -132,6 +133,11 @@ def test_only_an_earlier_export_may_have_rules_without_an_action():
     assert [rule["action"] for rule in rules] == ["deny", "allow"]
     rules.append({"proto": "udp"})
     assert "rules[2].action: is required" in rejected({"chains.chains": [chain]})
+
+
+def test_a_server_reads_the_rules_of_a_spec_that_an_earlier_agent_saved():
+    rules = make_nf("firewall", NO_ACTION["params"]).rules
+    assert [rule.action for rule in rules] == ["deny", "allow", "deny"]
 
 
 @pytest.mark.parametrize("slug", ["vpn", "tunnel"])
