@@ -14,8 +14,8 @@ from apps.chains.api.rule_set_views import RuleSetSerializer, SignatureOverrideS
 from apps.chains.api.serializers import ChainBodySerializer, NfTypeBodySerializer
 from apps.chains.coverage import bridging_conflict
 from apps.chains.engine.plane.compile import CLASSIFIER
-from apps.chains.formats.definition import Definition, definition_parse
-from apps.chains.mapping import declared_profile, definition_of
+from apps.chains.formats.definition import Definition, KnownType, definition_parse, with_defaults
+from apps.chains.mapping import declared_profile, definition_of, known_types
 from apps.chains.models import (
     Appliance,
     AttachmentMode,
@@ -30,7 +30,7 @@ from apps.chains.seeds import builtin_types
 from apps.chains.selectors.appliances import deployments_using
 from apps.chains.services.appliances import appliance_delete, appliance_save, default_type_fields
 from apps.chains.services.attachments import attachment_delete, attachment_needs, attachment_save
-from apps.chains.services.chains import chain_create, chain_delete, chain_update, definition_completed
+from apps.chains.services.chains import chain_create, chain_delete, chain_update
 from apps.chains.services.deployment_requests import (
     are_devices_connected,
     awaits_types,
@@ -336,19 +336,29 @@ class Chains(Section):
         """Read ``deployed``, and warn if the document matches a chain that is not live yet."""
         if isinstance(data.get("nfs"), list):
             data = {**data, "nfs": [self._with_actions(data.get("name"), nf) for nf in data["nfs"]]}
-        if "deployed" not in data:
+        if "deployed" in data:
+            data = {**data, "deployed": parse_flag("deployed", data["deployed"])}
+        if row is None or not self._is_stored(row, data):
             return data
-        data = {**data, "deployed": parse_flag("deployed", data["deployed"])}
-        if row and data["deployed"] and self.validate(row, data)[0] == definition_of(row):
+        if data.get("deployed"):
             self._warn_unless_live(row)
-        return data
+        return {**data, "nfs": definition_of(row)["nfs"]} if "nfs" in data else data
+
+    def _is_stored(self, row: Chain, data: Data) -> bool:
+        """Whether a document has the latest version, apart from the settings of NFs that it leaves out."""
+        wanted, stored = self.validate(row, data)[0], definition_of(row)
+        has_known_types = all(nf["type"] in self._types for nf in wanted["nfs"])
+        return has_known_types and with_defaults(wanted, self._types, stored["nfs"]) == stored
+
+    @cached_property
+    def _types(self) -> dict[str, KnownType]:
+        return known_types(NfType.objects.all())
 
     def validate(self, row: Chain | None, data: Data) -> tuple[Definition, bool | None]:
         """Return the complete definition, and ``deployed`` if the document gives it."""
         fields: dict[str, Any] = {**(definition_of(row) if row else {}), **data}
         is_deployed = fields.pop("deployed", None)
-        stored = definition_of(row)["nfs"] if row else ()
-        return definition_completed(definition_parse(fields), stored), is_deployed
+        return definition_parse(fields), is_deployed
 
     def save(self, row: Chain | None, fields: tuple[Definition, bool | None]) -> Chain:
         """Save a new version. Deployment starts after the commit."""

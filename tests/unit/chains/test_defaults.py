@@ -8,7 +8,7 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.formats.chain_file import chain_file_read, chain_file_write
 from apps.chains.formats.definition import definition_parse
 from apps.chains.mapping import definition_of
-from apps.chains.models import Chain, NfType
+from apps.chains.models import Chain, DeploymentRequest, NfType
 from apps.chains.services.deployments import plan_check
 from apps.chains.services.nf_types import nf_type_create, nf_type_edited
 from nfvportal.common.errors import InvalidInputError
@@ -110,6 +110,14 @@ def test_a_choice_survives_an_export_and_an_update_that_omits_it():
 
     apply({"chains.chains": [chain_body("edge", nfs=[{**nf, "name": "another"}])]})
     assert settings_of(Chain.objects.get().definition["nfs"]) == {"url_filter": ({"blocks_quic": True}, True)}
+
+
+def test_a_file_that_omits_the_defaults_does_not_deploy_saved_changes():
+    deployed(runnable("edge", ("firewall",)))
+    body = chain_body("edge", ("monitor",))
+    apply({"chains.chains": [body]})
+    assert_no_change({"chains.chains": [body | {"deployed": True}]})
+    assert not DeploymentRequest.objects.exists()
 
 
 def test_a_firewall_rule_needs_an_action(client):
