@@ -13,6 +13,7 @@ from nfvportal.portal.accounts.fields import LostSecret
 from nfvportal.portal.accounts.sealing import without_secrets
 from nfvportal.portal.inventory.answers import Answer, AnswerWord, answers_of
 from nfvportal.portal.inventory.desired import Spec, Words, spec_summary
+from nfvportal.portal.inventory.held import is_held
 from nfvportal.portal.inventory.models import Device, DeviceStatus, Interface, Link
 from nfvportal.portal.inventory.selectors import link_list
 
@@ -162,6 +163,8 @@ def role_lines(device: Device) -> list[RoleLine]:
 def _role_line(device: Device, role: str, spec: Spec | None, answer: Answer | None) -> RoleLine:
     if role not in device.all_roles:
         words = Words("Role removed; its configuration is being reverted")
+    elif spec is not None and is_held(device.agent_version):  # it may have the form of an earlier release
+        words = Words("Kept until the agent is updated")
     elif spec is None and answer and answer.word == AnswerWord.INCOMPLETE:
         words = Words("Not computed yet")
     else:

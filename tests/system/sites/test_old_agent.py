@@ -1,4 +1,4 @@
-"""A gateway with a chain, and the agent of release 0.11.0."""
+"""A gateway with a chain, and the agent of release 0.12.0."""
 
 import json
 import os
@@ -12,21 +12,23 @@ from functools import partial
 
 import pytest
 
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.selectors.bonding import BONDING_FIELDS
 from nfvportal import __version__
 from nfvportal.datapath.plane.jit.directory import cache_directory
+from nfvportal.portal.inventory.held import HELD
 from tests import CHECKOUT
-from tests.bed.faults import dropped
-from tests.bed.network import PORTAL_ADDRESS, Host, ip, on
+from tests.bed.network import Host, on
 from tests.bed.traffic import exchange, mirrored, repeating, session
 from tests.support.waiting import wait_until
 from tests.system.chain_checks import CLOSED, DENY, OPEN
 from tests.system.upgrades.old_agents import archive_build
 from tests.unit.compatibility.history import has_release, release_extract
 
-RELEASE = "2019441"
+RELEASE = "9164936d"
 RELEASE_KERNELS = CHECKOUT / ".pytest_cache" / "release-kernels"
 GATEWAY, HOST, HEADQUARTERS = "b2-gw", "10.12.1.10", "10.20.0.10"
+HOLD_MAX_S = 17
 pytestmark = pytest.mark.skipif(not has_release(RELEASE), reason="needs a full clone")
 
 
@@ -55,61 +57,23 @@ def deploy_firewall(operator):
     operator.deploy("branch", GATEWAY, {"firewall": {"default": "allow", "rules": [DENY]}})
 
 
+def is_waiting(operator):
+    return operator.role_states(operator.device_id(GATEWAY))["wan.gateway"] == f"incomplete: {HELD}"
+
+
+def saved_hold_max_s(bed):
+    saved = json.loads((bed.agent_folder(GATEWAY) / "desired.json").read_text())
+    (pair,) = parse_gateway_spec(saved["wan.gateway"]["spec"])
+    return pair.spec.hold_down.max_s
+
+
 def wait_version(operator, version):
     operator.wait(
         lambda: operator.row("inventory/devices", GATEWAY)["agent_version"] == version, f"{version} connects"
     )
 
 
-def store_as_transparent(bed):
-    """Leave in the database and on the gateway what that release has accepted."""
-    bed.portal.ask("UPDATE chains_attachmentpoint SET mode = 'transparent'")
-    path = bed.agent_folder(GATEWAY) / "desired.json"
-    roles = json.loads(path.read_text())
-    roles["chains.classifier"]["spec"]["mode"] = "transparent"
-    roles["chains.classifier"]["revision"] -= 1
-    path.write_text(json.dumps(roles))
-
-
-def is_bridged():
-    """Whether a LAN host answers the provider's ARP request."""
-    ip("isp-a", f"neighbour flush to {HOST}")
-    mirrored("isp-a", HOST, OPEN)
-    return "lladdr" in ip("isp-a", f"neighbour show to {HOST}")
-
-
-def assert_routed_and_filtered(operator):
-    operator.wait_attached(GATEWAY)
-    wait_until(lambda: mirrored("b2-host", HEADQUARTERS, OPEN), "the open port answers")
-    assert mirrored("b2-host", HEADQUARTERS, CLOSED) == ""
-    assert not is_bridged()
-    assert "promiscuity 0" in ip(GATEWAY, "-d link show wan1")
-    operator.wait_rows("alarms?state=open", "must not be bridged")
-
-
-def test_the_bridge_ends_before_the_agent_is_updated(bed, operator, old, request):
-    """A transparent attachment point bridges the gateway's LAN to a provider."""
-    bed.serve("hq-host", "mirror")
-    ip("isp-a", "address add 10.12.1.99/24 dev br0")
-    request.addfinalizer(lambda: ip("isp-a", "address del 10.12.1.99/24 dev br0"))
-    deploy_firewall(operator)
-
-    start = bed.stop_agent(GATEWAY, signal.SIGINT)
-    store_as_transparent(bed)
-    try:
-        with dropped(GATEWAY, "ip", "output", f"ip daddr {PORTAL_ADDRESS}"):
-            start(**old)
-            wait_until(is_bridged, "the old agent bridges")
-        wait_version(operator, "0.11.0")
-        assert_routed_and_filtered(operator)
-    finally:
-        bed.stop_agent(GATEWAY)
-        start()
-    wait_version(operator, __version__)
-    assert_routed_and_filtered(operator)
-
-
-def test_a_proxied_transfer_and_a_chain_survive_an_update_and_its_rollback(bed, operator, old):
+def test_a_held_gateway_forwards_and_its_connections_survive_the_update_and_a_rollback(bed, operator, old):
     def begin_transfer(version):
         """Each agent has its own proxy process, so each gets a connection."""
         wait_version(operator, version)
@@ -127,19 +91,26 @@ def test_a_proxied_transfer_and_a_chain_survive_an_update_and_its_rollback(bed, 
     previous = archive.read_bytes()
     bed.serve("hq-host", "mirror")
     operator.change_pair("b2-hq", has_tcp_proxy=True, **dict.fromkeys(BONDING_FIELDS, True))
+    deploy_firewall(operator)
     start = bed.stop_agent(GATEWAY, signal.SIGINT)
     start(**old)
     try:
-        wait_version(operator, "0.11.0")
-        deploy_firewall(operator)
         with ExitStack() as traffic:
-            transfers = [begin_transfer("0.11.0")]
+            transfers = [begin_transfer("0.12.0")]
+            operator.change_pair("b2-hq", hold_max_s=HOLD_MAX_S)
+            operator.wait_rows("alarms?state=open", "is too old")
+            operator.wait(lambda: is_waiting(operator), "the change waits")
+            assert saved_hold_max_s(bed) != HOLD_MAX_S
+            assert mirrored("b2-host", HEADQUARTERS, OPEN)
+
             assert operator.run_job("inventory/devices/update-agents", {"pause_s": 0}) == {"updated": 1}
             transfers.append(begin_transfer(__version__))
+            assert saved_hold_max_s(bed) == HOLD_MAX_S
+
             bed.stop_agent(GATEWAY)
             archive.write_bytes(previous)  # as the agent's unit does
             start(**old)
-            transfers.append(begin_transfer("0.11.0"))
+            transfers.append(begin_transfer("0.12.0"))
             now_s = time.monotonic()
             wait_until(
                 lambda: all(max(each, default=0) > now_s for each in transfers), "all transfers continue"

@@ -20,7 +20,7 @@ from nfvportal.server.postgres import binaries_find
 from tests import CHECKOUT
 
 HERE = Path(__file__).resolve().parent
-RELEASES = ("a82d4e8", "8486d07", "645a898", "5dd0176", "2019441")
+RELEASES = ("a82d4e8", "8486d07", "645a898", "5dd0176", "2019441", "9164936d")
 # Those that have backups and agent updates; those that also have configuration files, examples and the replicated map.
 WITH_BACKUPS, WITH_CONFIGURATION = RELEASES[1:], RELEASES[2:]
 # Those that also have summaries, change records and etcd snapshots.

@@ -5,7 +5,8 @@ and a real failover. ``populate.py`` then adds rows to every app. The result, ``
 
 - ``database.sql``: a dump of the database;
 - ``state/``: the state directory without the servers' files and logs. Since 0.11.0, ``state/agents/`` also has
-  the gateways' other files, the connection tables of a NAT, and the snapshots of an etcd member;
+  the gateways' other files, the connection tables of a NAT, and the snapshots of an etcd member. Since
+  0.12.0, it has ``settings.json``, and the files of a gateway with networks and a chain;
 - ``recorded.json``: the REST responses of that release, and the secrets in plain text;
 - since 0.7.0, ``config.yaml``, the output of ``config export``, and ``map/raft.log``, the log of a replicated map.
 
@@ -28,6 +29,7 @@ from tests.unit.compatibility.history import release_extract
 HERE = Path(__file__).resolve().parent
 STATE_FILES = (
     "secrets.json",
+    "settings.json",
     "pg/PG_VERSION",
     "agents/*/token",
     "agents/*/desired.json",
@@ -36,6 +38,7 @@ STATE_FILES = (
     "agents/gw-?/no-captures",
     "agents/gw-?/summaries/*",
     "agents/gw-?/wan.gateway/*.json",
+    "agents/kiosk-gw/**/*.json",
     "agents/*/chains.server/tables",
     "agents/*/cluster.server/snapshots/*/*",
 )

@@ -14,7 +14,11 @@ from pathlib import Path
 
 import django
 
+import tests
+
 django.setup()
+# Since 0.12.0, the helpers of unit tests are one folder deeper.
+tests.__path__.append(str(Path(tests.__path__[0], "unit")))
 
 from django.contrib.auth.models import Group, User  # noqa: E402
 from django.test import Client  # noqa: E402
@@ -25,6 +29,7 @@ HAS_SHARED_ALARMS = find_spec("nfvportal.alarms") is not None
 HAS_SLICES = find_spec("apps.slices") is not None
 HAS_LAN = find_spec("apps.wan.services.lan") is not None
 HAS_SUMMARIES = find_spec("nfvportal.agent.spool") is not None
+HAS_MEASURED_RATES = find_spec("apps.wan.migrations.0034_links_together") is not None
 PASSWORD = "password of olga"
 LISTS = (
     "tokens", "audit", "events", "jobs", "inventory/sites", "inventory/devices", "inventory/interfaces",
@@ -372,6 +377,10 @@ def main():
             entries, paths = add_since_summaries()
             recorded |= entries
             further_paths += paths
+        if HAS_MEASURED_RATES:
+            from populate_defaults import add_branch_with_defaults
+
+            add_branch_with_defaults()
         add_slices_and_automation(client, user)
     recorded |= {"at_s": time.time(), "secrets": secrets, "responses": responses_of(client, further_paths)}
     Path(sys.argv[1]).write_text(json.dumps(recorded, indent=1))

@@ -1,4 +1,4 @@
-"""Real agents of earlier releases, from git history, work with today's portal on their release's upgraded data."""
+"""Real agents of earlier releases, from git history, are held by today's portal, and updated."""
 
 import asyncio
 import json
@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager, contextmanager
 
 import pytest
 
+from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
@@ -18,6 +19,7 @@ from nfvportal.portal.fleet.agent_archive import agent_sha256
 from nfvportal.portal.fleet.summaries import summaries_store
 from nfvportal.portal.inventory.desired_states import device_reconcile, marked_reconcile
 from nfvportal.portal.inventory.enrolment import enrolment_open
+from nfvportal.portal.inventory.held import HELD
 from nfvportal.portal.inventory.models import DesiredState, Device
 from nfvportal.portal.jobs.models import Job, JobState
 from nfvportal.portal.jobs.runner import run_job
@@ -63,33 +65,38 @@ def gateway(server, code, *arguments):
         process.wait()
 
 
-async def change_is_applied(agent, state_dir, hold_max_s):
-    """Change the site pair, and wait until the agent has stored, applied and reported the new revision."""
+def pair_change(hold_max_s):
+    SitePair.objects.update(hold_max_s=hold_max_s)
+    device_reconcile(Device.objects.get(name="gw-a").pk)
 
-    def change():
-        SitePair.objects.update(hold_max_s=hold_max_s)
-        assert device_reconcile(Device.objects.get(name="gw-a").pk)
+
+async def applied_hold_max_s(agent, state_dir, *, is_held):
+    """Wait until the agent has stored, applied and reported its desired state; return a value from it."""
 
     def reported():
         assert agent.poll() is None
-        state = DesiredState.objects.get(device__name="gw-a", role="wan.gateway")
-        return state if state.applied_revision == state.revision else None
+        marked_reconcile()
+        state = DesiredState.objects.select_related("device").get(device__name="gw-a", role="wan.gateway")
+        is_reported = state.device.status == "online" and state.applied_ok is not None
+        is_current = state.applied_revision == state.revision and (state.problem == HELD) == is_held
+        return state if is_reported and is_current else None
 
-    await in_database(change)
     state = await eventually(lambda: in_database(reported))
     assert state.applied_ok, state.applied_error
     stored = json.loads((state_dir / "desired.json").read_text())["wan.gateway"]
     assert stored == {"revision": state.revision, "spec": state.spec}
+    return parse_gateway_spec(state.spec)[0].spec.hold_down.max_s
 
 
 def without_sensor():
     """Leave the gateway one role: the sensor would compile its kernels first."""
     Device.objects.filter(name="gw-a").update(roles=["wan.gateway"])
     DesiredState.objects.filter(role__startswith="mptcp.").delete()
+    DesiredState.objects.update(applied_ok=None)
 
 
 @pytest.mark.parametrize("release", WITH_BACKUPS)
-async def test_an_old_agent_enrols_works_and_updates_itself(source, upgraded, tmp_path):
+async def test_an_old_agent_is_held_until_it_has_updated_itself(source, upgraded, tmp_path):
     def update():
         job = Job.objects.create(kind="inventory.update_agents", params={"pause_s": 0})
         run_job(str(job.pk))
@@ -111,7 +118,8 @@ async def test_an_old_agent_enrols_works_and_updates_itself(source, upgraded, tm
     ]
     async with web_serve(tmp_path) as server:
         with gateway(server, folder / "agent.zip", *join) as agent:
-            await change_is_applied(agent, folder / "state", 11)
+            await in_database(pair_change, 11)
+            assert await applied_hold_max_s(agent, folder / "state", is_held=True) != 11
             device = await in_database(Device.objects.get, name="gw-a")
             assert device.capabilities["archive"] not in ("", agent_sha256())
             updating = asyncio.create_task(in_database(update))
@@ -121,7 +129,7 @@ async def test_an_old_agent_enrols_works_and_updates_itself(source, upgraded, tm
                 )  # as a worker would: the job waits for the new version's specs
             job = updating.result()
             assert (job.state, job.result) == (JobState.SUCCEEDED, {"updated": 1}), job.error
-            await change_is_applied(agent, folder / "state", 12)
+            assert await applied_hold_max_s(agent, folder / "state", is_held=False) == 11
             device = await in_database(Device.objects.get, name="gw-a")
             assert device.capabilities["archive"] == agent_sha256()
 
@@ -141,14 +149,6 @@ async def stored_gateway(installation, code):
             yield agent
 
 
-@pytest.mark.parametrize("release", ["a82d4e8"])
-async def test_a_gateway_of_a82d4e8_reconnects_and_follows_changes(source, upgraded):
-    async with stored_gateway(upgraded, source) as agent:
-        await change_is_applied(agent, upgraded.paths.agents / "gw-a", 11)
-    device = await in_database(Device.objects.get, name="gw-a")
-    assert "archive" not in device.capabilities, "it was the old agent"
-
-
 @pytest.mark.parametrize("release", WITH_SUMMARIES)
 @pytest.mark.usefixtures("recorded_time")
 async def test_an_updated_agent_delivers_what_the_old_one_has_queued(upgraded):
@@ -162,6 +162,7 @@ async def test_an_updated_agent_delivers_what_the_old_one_has_queued(upgraded):
     assert not await in_database(events.exists)
     assert await in_database(spooled_minute) is None
     async with stored_gateway(upgraded, CHECKOUT) as agent:
-        await change_is_applied(agent, folder, 11)
+        await in_database(pair_change, 11)
+        assert await applied_hold_max_s(agent, folder, is_held=False) == 11
         assert await eventually(lambda: in_database(spooled_minute)) == SUMMARY
         assert await eventually(lambda: in_database(events.count)) == 1

@@ -40,7 +40,7 @@ def agents(release, tmp_path):
 
 def test_every_saved_desired_state_loads(agents):
     paths = list(agents.glob("*/desired.json"))
-    assert len(paths) == 5
+    assert len(paths) >= 5
     for path in paths:
         saved = json.loads(path.read_text())
         assert DesiredStore(path).load() == {role: Desired(**row) for role, row in saved.items()}

@@ -27,6 +27,7 @@ from nfvportal.portal.config.netbox.models import Source
 from nfvportal.portal.config.services import config_apply, config_export
 from nfvportal.portal.fleet.sessions import device_identify
 from nfvportal.portal.inventory.desired_states import desired_frames, device_reconcile, held_roles_note
+from nfvportal.portal.inventory.held import HELD
 from nfvportal.portal.inventory.models import DesiredState, Device
 from nfvportal.portal.notices.models import Recipient
 from nfvportal.server.keys import keys_ensure
@@ -40,7 +41,7 @@ first_release = pytest.mark.parametrize("release", ["a82d4e8"])
 
 # Columns that an upgrade may rewrite or replace; other tests here check what became of them.
 RECOMPUTED = {
-    "inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes"},
+    "inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes", "problem"},
     "audit_auditentry": {"subject"},  # a webhook's URL loses its path
 }
 REWRITTEN = {
@@ -74,7 +75,12 @@ ADDED_UNTIL_2019441 = (
     "wan_gatewayload", "wan_lanhost", "wan_minutepack", "wan_peerloss", "wan_toolrun",
 )  # fmt: skip
 # Tables that a release's recording must fill.
-FILLED = {"645a898": ADDED_UNTIL_645A898, "5dd0176": ADDED_UNTIL_5DD0176, "2019441": ADDED_UNTIL_2019441}
+FILLED = {
+    "645a898": ADDED_UNTIL_645A898,
+    "5dd0176": ADDED_UNTIL_5DD0176,
+    "2019441": ADDED_UNTIL_2019441,
+    "9164936d": (*ADDED_UNTIL_2019441, "chains_chaindrop", "wan_measuredrate"),
+}
 
 
 def lost_rows(before, after, rewritten):
@@ -100,7 +106,7 @@ CHANGED = (
     r"^(alarms|jobs|chains/nf-types)/\.results\[\]\.(title|description)$",  # display texts, which are not stored
     r"^chains/nf-types/.*\.parameters\.properties\..*\.(title|description)$",  # likewise
     r"^chains/plans/.*\.overlaps\[\]$",  # likewise
-    r"/desired-states/.*\.(revision|is_converged|word|apply_state|since)$",  # recomputed, and no agent runs here
+    r"/desired-states/.*\.(revision|is_converged|word|apply_state|reason|since)$",  # recomputed, and no agent runs here
 )
 RENUMBERED = r"^(chains|mptcp)/(alarms/\.results|.*\.alarms)\[\]\.id$"
 
@@ -234,7 +240,7 @@ def test_no_device_is_left_without_its_configuration(release, upgrade, upgraded)
         assert role in sent, (device_id, role)
         assert sent[role][1], f"{role} is withdrawn from device {device_id}"
         assert sent[role][0] >= old_revision
-    assert not DesiredState.objects.exclude(problem="").exists()
+    assert not DesiredState.objects.exclude(problem__in=("", HELD)).exists()
     assert not any(device_reconcile(pk) for pk in Device.objects.values_list("pk", flat=True))
 
 

@@ -12,10 +12,10 @@ import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 
+from tests import CHECKOUT
 from tests.unit.compatibility.documented_names import contract_names, documented_names
 
 HERE = Path(__file__).resolve().parent
-CHECKOUT = HERE.parents[1]
 SNAPSHOTS = HERE / "interfaces"
 
 
@@ -52,7 +52,7 @@ def main() -> None:
     parser.add_argument("commit", help="commit or tag of the release")
     name = parser.parse_args().commit
     found = subprocess.run(
-        ["git", "rev-parse", "--verify", "--quiet", "--short=7", "--end-of-options", f"{name}^{{commit}}"],
+        ["git", "rev-parse", "--verify", "--quiet", "--short=8", "--end-of-options", f"{name}^{{commit}}"],
         cwd=CHECKOUT, capture_output=True, text=True, check=False,
     )  # fmt: skip
     if found.returncode:

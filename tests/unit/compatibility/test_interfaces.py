@@ -30,7 +30,7 @@ def today():
 
 
 def test_supported_releases_have_snapshots():
-    assert RELEASES.keys() >= {"a82d4e8", "8486d07", "645a898", "5dd0176", "2019441"}
+    assert RELEASES.keys() >= {"a82d4e8", "8486d07", "645a898", "5dd0176", "2019441", "9164936d"}
 
 
 def test_version_differs_from_every_release():
