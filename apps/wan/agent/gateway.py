@@ -15,6 +15,7 @@ from typing import Any
 from apps.wan.agent.connection_helpers.part import HelpersPart
 from apps.wan.agent.diagnostics.part import DiagnosticsPart
 from apps.wan.agent.failover_tests.part import FailoverTestsPart
+from apps.wan.agent.firewall.part import FirewallPart
 from apps.wan.agent.forwarding.part import ForwardingPart
 from apps.wan.agent.forwards.part import ForwardsPart
 from apps.wan.agent.headquarters.part import HeadquartersPart
@@ -76,6 +77,7 @@ class Gateway:
             standby,
             self._headquarters,
             self._zones,
+            FirewallPart(context, state),
             NetworksPart(context, state),
             TunnelsPart(context, state),
             LanRoutesPart(context, state),

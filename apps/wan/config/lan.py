@@ -181,6 +181,7 @@ class Settings(_LanSection):
     steps = (
         Step("Zone policy", ["gateway", "zone_policy"]),
         Step("Blocked hosts", ["blocked_hosts"]),
+        Step("Inbound firewall", ["inbound_exceptions"]),
         Step("DNS", ["has_resolver", "domain", "name_servers", "forwarded_domains"]),
         Step(
             "Connection helpers",
@@ -191,7 +192,7 @@ class Settings(_LanSection):
     )
     effects = ENDED
     effect_fields = ("zone_policy", "blocked_hosts")
-    address_fields = ("blocked_hosts", "name_servers", "forwarded_domains")
+    address_fields = ("blocked_hosts", "inbound_exceptions", "name_servers", "forwarded_domains")
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return rows for the domains, and the helpers as choices."""
@@ -201,6 +202,7 @@ class Settings(_LanSection):
         return {
             "forwarded_domains": domains,
             "blocked_hosts": widgets.ListField(required=False),
+            "inbound_exceptions": widgets.ListField(required=False),
             "connection_helpers": widgets.ChoicesField({name: name.upper() for name in HELPERS}),
         }
 

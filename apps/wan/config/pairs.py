@@ -138,7 +138,7 @@ class SitePairs(Section):
 
     def dependents(self, row: SitePair) -> Iterator[str]:
         """Name the connection, and its reservations."""
-        yield f"{row.gateway_a} loses its tunnels and routes to {row.gateway_b}."
+        yield f"{row.gateway_a} loses its tunnels and routes to {row.gateway_b}. Its firewall stays."
         yield from (
             f"The bandwidth reservation {each.name} ends."
             for each in row.reservations.filter(released_at=None)

@@ -1,6 +1,6 @@
 """Configuration sections for routing between sites."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
@@ -12,6 +12,7 @@ from apps.wan.models import BgpNeighbour, GatewayRouting
 from apps.wan.services.routing import neighbour_save, routing_delete, routing_save
 from apps.wan.services.site_routes import routing_lock
 from nfvportal.portal.accounts.sealing import can_unseal
+from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data
 
 
@@ -48,6 +49,14 @@ class RoutingSettings(_RoutingSection):
     def save(self, row: GatewayRouting | None, fields: Data) -> GatewayRouting:
         """Save the settings."""
         return routing_save(routing=row or GatewayRouting(), fields=fields, actor=self.actor)
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn that turning branch-to-branch routing off ends connections."""
+        for each in (each for each in records if each.section == "wan.gateway_routing"):
+            is_off = each.action == "delete" or each.after.get("connects_branches") is False
+            if is_off and each.before.get("connects_branches"):
+                yield f"Open connections between the branches of {each.key[0]} end."
 
 
 class BgpNeighbours(_RoutingSection):

@@ -20,6 +20,7 @@ SITE_PARTS: Final = (
     _part("LAN", "routing:routing", 350),
     _part("Security", "security:blocked_hosts", 420),
     _part("Security", "security:rules", 430),
+    _part("Security", "security:inbound", 435),
     _part("Security", "security:forwards", 440),
     _part("Security", "security:helpers", 450),
     _part("Traffic", "pair_choice:choice", 505),

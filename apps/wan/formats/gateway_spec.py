@@ -13,6 +13,7 @@ from typing import Annotated, Any, Final
 
 from apps.wan.engine.addresses import parse_shared
 from apps.wan.engine.diagnosis import parse_host
+from apps.wan.formats.firewall_spec import DEFAULT_FIREWALL, FirewallSpec
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import MAX_LEARNED, MAX_LISTED, MAX_PAIR_NUMBER, PairSpec
 from apps.wan.formats.settings import (
@@ -149,6 +150,7 @@ class GatewaySettings:
     bgp: Annotated[BgpSpec, record(BgpSpec), OMIT] = BgpSpec()
     diagnoses: Annotated[tuple[CheckRequest, ...], items(record(CheckRequest), 0, MAX_PAIRS), OMIT] = ()
     lan: Annotated[LanSpec, record(LanSpec), OMIT] = NO_LAN
+    firewall: Annotated[FirewallSpec, record(FirewallSpec), OMIT] = DEFAULT_FIREWALL
 
 
 @dataclass(frozen=True, slots=True)

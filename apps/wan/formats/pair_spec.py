@@ -234,7 +234,7 @@ class InternetPolicy:
     Args:
         mode: for traffic that none of ``classes`` matches.
         targets: addresses that are pinged through each provider.
-        inbound: ports of the gateway, and source prefixes, that are accepted from providers.
+        inbound: only in a spec that an agent of 0.12 has saved; see ``FirewallSpec``.
         adds_default_route: whether ``0.0.0.0/0`` is routed to the headquarters although it is no remote prefix.
         remote_prefixes: for a headquarters, the destinations that it does not translate.
         falls_back: whether traffic for the headquarters breaks out locally while no headquarters is reachable.

@@ -147,7 +147,7 @@ class BranchForm(FirstSiteForm):
             Step(
                 "Internet links",
                 ["internet_links", "internet_end", "internet_access", "internet_fallback"],
-                "Each gets a WireGuard tunnel. SSH from providers stays allowed until you change it on the WAN tab.",
+                "Each gets a WireGuard tunnel. With managed Internet access, SSH from providers is closed.",
             ),
             Step(
                 "Direct links",

@@ -98,8 +98,8 @@ class InternetSettings(models.Model):
     )
     internet_allows_ssh = models.BooleanField(
         "allow SSH from providers",
-        default=True,
-        db_default=True,
+        default=False,
+        db_default=False,
         help_text="Accept TCP port 22 on the branch gateway's Internet uplinks.",
     )
 

@@ -209,12 +209,38 @@ class LanSettings(models.Model):
         blank=True,
         help_text="No traffic passes from or to them. MAC addresses, or IP addresses for hosts behind a router.",
     )
+    inbound_exceptions = models.JSONField(
+        default=list,
+        db_default=[],
+        blank=True,
+        help_text="Accepted from providers: source prefixes that may reach the gateway and its site, and ports of "
+        "the gateway, e.g. 198.51.100.0/24 or tcp:2222.",
+    )
 
     class Meta:
         verbose_name = verbose_name_plural = "LAN settings"
 
     def __str__(self) -> str:
         return f"LAN settings of {self.gateway}"
+
+
+class KeptFirewall(models.Model):
+    """What a gateway's firewall keeps of links and site pairs that are gone; see ``services/firewalls.py``.
+
+    ``uplinks`` always count. The other fields count while the gateway has no site pair.
+    """
+
+    gateway = models.OneToOneField(
+        Device, on_delete=models.CASCADE, primary_key=True, related_name="kept_firewall"
+    )
+    uplinks = models.JSONField(default=list)
+    closes_ports = models.BooleanField(default=False)
+    inbound = models.JSONField(default=list)
+    subnets = models.JSONField(default=list)
+    rejected_prefixes = models.JSONField(default=list)
+
+    def __str__(self) -> str:
+        return f"kept firewall of {self.gateway}"
 
 
 class LanReport(models.Model):

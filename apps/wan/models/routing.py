@@ -19,7 +19,7 @@ class GatewayRouting(models.Model):
     connects_branches = models.BooleanField(
         "branch-to-branch routing",
         default=False,
-        help_text="All branches of this gateway reach each other through it.",
+        help_text="All branches of this gateway reach each other through it. Otherwise it drops their traffic.",
     )
     public_addresses = models.JSONField(
         default=list,

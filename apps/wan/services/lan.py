@@ -72,6 +72,7 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
             "counts_usage",
             "connection_helpers",
             "blocked_hosts",
+            "inbound_exceptions",
         ),
         lan_checks.settings_clean,
     ),
@@ -102,6 +103,10 @@ def lan_save(*, row: LanRow, fields: Mapping[str, Any], actor: Actor) -> LanRow:
         row.save(update_fields=[name for name in after if after[name] != before[name]] if before else None)
         if isinstance(row, PortForward):
             forwards_check(row.gateway, row)
+        if isinstance(row, LanSettings) and row.inbound_exceptions != (before or {}).get(
+            "inbound_exceptions", []
+        ):
+            forwards_check(row.gateway)
         _publish(row, before, after, actor)
     return row
 

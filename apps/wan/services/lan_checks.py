@@ -12,6 +12,7 @@ from django.db.models import Q
 
 from apps.wan.engine import lan_values as values
 from apps.wan.engine.dhcp_options import check_option
+from apps.wan.engine.internet_policy import MAX_INBOUND, parse_inbound
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import MAX_RULES, ZONES, ZoneRule, is_comment, parse_rule, rules_of
 from apps.wan.formats.gateway_spec import parse_unicast
@@ -125,6 +126,7 @@ def settings_clean(row: LanSettings) -> None:
     )
     row.connection_helpers = _each("connection_helpers", row.connection_helpers, _helper, 2 * len(HELPERS))
     row.blocked_hosts = _each("blocked_hosts", row.blocked_hosts, parse_host, MAX_BLOCKED)
+    row.inbound_exceptions = _each("inbound_exceptions", row.inbound_exceptions, _exception, MAX_INBOUND)
     own = {each.partition("/")[0] for each in shared_addresses(row.gateway)}
     forwarded = [each.partition("=")[2] for each in row.forwarded_domains]
     for field, servers in (("name_servers", row.name_servers), ("forwarded_domains", forwarded)):
@@ -161,6 +163,10 @@ def policy_clean(row: ZonePolicy) -> None:
         number = next(at for at, rule in enumerate(rules, 1) if min(unknown) in rule.names("site"))
         raise InvalidInputError("rules", f"rule {number}: there is no site {quoted(min(unknown))}")
     row.rules = lines
+
+
+def _exception(field: str, item: object) -> str:
+    return parse_inbound(field, [str(item).lower()])[0].to_json()
 
 
 def _each(field: str, value: object, parse: Callable[[str, object], str], most: int) -> list[str]:

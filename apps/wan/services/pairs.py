@@ -15,6 +15,7 @@ from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, MAX_RANK
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.models.internet import INTERNET_FIELDS
 from apps.wan.services.announcements import announce_pair, announce_removed
+from apps.wan.services.firewalls import firewalls_keep, other_branches_mark, uplinks_keep
 from apps.wan.services.former_links import links_join, links_remember
 from apps.wan.services.internet import internet_clean
 from apps.wan.services.maps import map_follow
@@ -121,6 +122,7 @@ def _pair_save(
     defer(_affected_mark, ends)
     if not stored or _routed(stored) != _routed(saved):  # it takes the lock of all sites
         defer(site_routes_refresh, [end.gateway_id for end in ends])
+        defer(other_branches_mark, _networks(saved) ^ (_networks(stored) if stored else set()))
     return saved
 
 
@@ -139,6 +141,10 @@ def _routed(pair: SitePair) -> tuple[object, ...]:
         pair.remote_prefixes,
         {each.prefix for each in pair.subnets.all()},
     )
+
+
+def _networks(pair: SitePair) -> set[tuple[int, str]]:
+    return {(pair.gateway_b_id, each.prefix) for each in pair.subnets.all() if each.origin != each.PROXY}
 
 
 def _join(pair: SitePair, subnets: Sequence[Subnet], other: SitePair) -> Sequence[Subnet]:
@@ -238,7 +244,7 @@ def pair_fields_save(*, entity: SitePair, fields: Mapping[str, Any], actor: Acto
 
 
 def pair_delete(*, pair: SitePair, actor: Actor) -> None:
-    """Delete a site pair; its gateways take back what they did for it. Reports keep what its links were like."""
+    """Delete a site pair; its gateways keep only their firewall. Reports keep what its links were like."""
     with transaction.atomic():
         links_remember(rows=pair.links.all())
         pairs_delete(pairs=[pair], actor=actor)
@@ -255,7 +261,10 @@ def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
             actor=actor, action="wan.pair_delete", subject=pair.name, before=pair_fields(pair), after=None
         )
         announce_removed(pair.name)
+    firewalls_keep(pairs)
+    networks = [each for pair in pairs for each in _networks(pair)]
     SitePair.objects.filter(pk__in=[pair.pk for pair in pairs]).delete()
+    defer(other_branches_mark, networks)
     defer(_affected_mark, ends)
     defer(site_routes_refresh, [end.gateway_id for end in ends])
 
@@ -319,6 +328,7 @@ def _parts_save(
     rows = {row.link: row for row in stored.links.all()} if stored else {}
     if gone := [row.pk for link, row in rows.items() if link not in links]:
         links_remember(rows=WanLink.objects.filter(pk__in=gone))
+        uplinks_keep(link for link in rows if link not in links)
         WanLink.objects.filter(pk__in=gone).delete()
     rows |= {
         row.link: row for row in links_join(pair=pair, links=[link for link in links if link not in rows])

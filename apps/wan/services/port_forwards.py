@@ -10,7 +10,7 @@ from apps.wan.engine.internet_policy import MODES, parse_inbound
 from apps.wan.engine.traffic_classes import ranges_of
 from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_FORWARDS, PROTOCOLS, PROVIDERS
 from apps.wan.models import SitePair
-from apps.wan.models.lan import PortForward
+from apps.wan.models.lan import LanSettings, PortForward
 from apps.wan.specs.internet import is_internet_link
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.services import ports_text
@@ -87,15 +87,18 @@ def _uses(owner: Device) -> Iterator[_Use]:
     if probe_ports := set(owner.pairs_b.values_list("probe_port", flat=True)):
         yield from (_Use("tcp", SSH, "SSH"), _Use("udp", TUNNEL_PORTS, "tunnels"))
         yield from (_Use("udp", range(port, port + 1), "probes") for port in probe_ports)
-    for pair in owner.pairs_a.prefetch_related("links__link"):
-        if pair.internet_allows_ssh:
-            yield _Use("tcp", SSH, "SSH; disable SSH from providers, or select another port")
-        inbound = parse_inbound("internet_inbound", pair.internet_inbound)
+    pairs = list(owner.pairs_a.prefetch_related("links__link"))
+    if any(pair.internet_allows_ssh for pair in pairs):
+        yield _Use("tcp", SSH, "SSH; disable SSH from providers, or select another port")
+    own = LanSettings.objects.filter(gateway=owner).values_list("inbound_exceptions", flat=True)
+    for exceptions in (*own, *(pair.internet_inbound for pair in pairs)):
+        inbound = parse_inbound("inbound_exceptions", exceptions)
         for protocol in _BOTH:
             yield from (
                 _Use(protocol, range(first, last + 1), "an inbound exception")
                 for first, last in ranges_of(inbound, protocol)
             )
+    for pair in pairs:
         ports = (row.link.tunnel_port for row in pair.links.all() if row.link.is_trusted)
         yield from (_Use("udp", range(port, port + 1), "a tunnel") for port in ports if port)
     branches = SitePair.objects.filter(gateway_b=owner, internet_access__in=MODES).values("gateway_a")

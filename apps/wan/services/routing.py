@@ -9,6 +9,7 @@ from django.db import transaction
 from apps.wan.formats.gateway_spec import MAX_NEIGHBOURS, parse_password, parse_unicast
 from apps.wan.models import BgpNeighbour, GatewayRouting, Standby
 from apps.wan.services.bgp_sessions import alarm_key
+from apps.wan.services.firewalls import other_branches_mark
 from apps.wan.services.site_routes import routing_lock, site_routes_refresh, with_peers_mark
 from nfvportal.common.checks import list_of
 from nfvportal.common.errors import InvalidInputError
@@ -86,6 +87,8 @@ def routing_delete(*, row: GatewayRouting | BgpNeighbour, actor: Actor) -> None:
         routing_lock()
         if isinstance(row, BgpNeighbour):
             alarms_clear_where(about=alarm_key(row))
+            hubs = row.gateway.pairs_a.values_list("gateway_b", flat=True)
+            defer(other_branches_mark, [(hub, prefix) for hub in hubs for prefix in row.accepted])
         row.delete()
         _publish(row, _audited(row), None, actor)
 

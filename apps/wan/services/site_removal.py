@@ -61,8 +61,8 @@ def _consequences(
     if stranded := _names(gateway for gateway in branches if gateway.pk not in paired):
         yield Consequence(
             f"{site.name} is the only headquarters of {stranded}. The WAN stops there: tunnels, failover, DHCP, and "
-            "managed Internet access with its firewall and NAT. A gateway that reaches the portal only through "
-            "this site goes offline."
+            "managed Internet access with its NAT. The firewall stays. A gateway that reaches the portal only "
+            "through this site goes offline."
         )
     if others := _names(gateway for gateway in branches if gateway.pk in paired):
         yield Consequence(
@@ -72,7 +72,7 @@ def _consequences(
     if hubs:
         yield Consequence(f"The tunnels and routes to this site are removed from {_names(hubs)}.")
     if idle := _names(gateway for gateway in hubs if gateway.pk not in paired):
-        yield Consequence(f"No site pair remains on {idle}, so all WAN configuration is withdrawn there.")
+        yield Consequence(f"No site pair remains on {idle}, so only the firewall and the LAN stay there.")
 
 
 def _names(gateways: Iterable[Device]) -> str:

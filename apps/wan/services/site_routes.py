@@ -14,6 +14,7 @@ from apps.wan.engine.zones import rules_of
 from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, VirtualSubnet
 from apps.wan.models.lan import LanSettings, ZonePolicy
+from apps.wan.services.firewalls import other_branches_mark
 from apps.wan.services.standbys import with_standbys_mark
 from nfvportal.portal.inventory.desired_states import device_announce
 from nfvportal.portal.inventory.models import Device, Interface
@@ -139,6 +140,9 @@ def _prefixes_review(neighbours: Sequence[BgpNeighbour], pairs: Collection[_Pair
         accepted = [prefix for prefix in row.received if prefix not in rejected]
         if accepted != row.accepted:
             changed.add(row.gateway_id)
+            moved = set(accepted) ^ set(row.accepted)
+            own = (pair for pair in pairs if pair.branch == row.gateway_id)
+            other_branches_mark([(pair.headquarters, prefix) for pair in own for prefix in moved])
         if (accepted, rejected) != (row.accepted, row.rejected):
             row.accepted, row.rejected = accepted, rejected
             row.save(update_fields=["accepted", "rejected"])

@@ -30,7 +30,6 @@ from apps.wan.formats.gateway_spec import (
     StandbySpec,
     write_gateway_spec,
 )
-from apps.wan.formats.lan_spec import NO_LAN
 from apps.wan.formats.pair_spec import Drill as DrillSpec
 from apps.wan.formats.pair_spec import (
     GatewayLink,
@@ -45,6 +44,7 @@ from apps.wan.formats.pair_spec import (
 from apps.wan.mapping import drained_of, idle_s_of, mapping_from_json, undrained_home_of
 from apps.wan.models import Drill, DrillState, LanNetwork, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.diagnoses import pending_diagnoses
+from apps.wan.specs.firewall import FirewallSpecs
 from apps.wan.specs.held_peers import held_intervals_ms, probe_for_held
 from apps.wan.specs.internet import class_matches, internet_policy, needs_proxy, proxy_bypass
 from apps.wan.specs.lan import LanSpecs
@@ -85,7 +85,7 @@ def described_pairs() -> QuerySet[SitePair]:
 
 
 def gateway_spec(device: Device) -> dict[str, Any] | None:
-    """Return the spec of ``wan.gateway``: every site pair of the device; ``None`` without any.
+    """Return the spec of ``wan.gateway``: every site pair of the device; ``None`` if it has nothing to do.
 
     A pair that the database does not describe completely says so in ``problem``; the others are not touched by it.
     A site's second gateway gets the pairs of the first.
@@ -115,6 +115,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     doubled = {each.gateway_id for each in standbys}
     routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
     lans = LanSpecs({first.pk for first in firsts}, routing.networks, doubled)
+    firewalls = FirewallSpecs({first.pk: pairs_at[first.pk] for first in firsts}, routing)
 
     def asked_pair(pair: SitePair, device: Device, first: Device) -> AskedPair:
         try:
@@ -141,8 +142,9 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             routing.bgp(first.pk),
             tuple(read_record(CheckRequest, "diagnoses", each) for each in diagnoses.get(device.pk, ())),
             lans.spec(first.pk, specs, is_standby=is_standby),
+            firewalls.spec(first.pk),
         )
-        if not (asked or settings.standby or settings.bgp.neighbours or settings.lan != NO_LAN):
+        if not asked and replace(settings, diagnoses=()) == GatewaySettings():
             return None
         return write_gateway_spec(asked, settings)
 
@@ -180,6 +182,8 @@ def gateway_words(device: Device, spec: Spec | None) -> Words:
     if spec is None:
         return Words("Not configured: no site pair uses this gateway")
     pairs = spec["pairs"]
+    if spec.keys() == {"pairs", "firewall"} and not pairs:
+        return Words("Firewall only: no site pair uses this gateway")
     text = f"Gateway of {len(pairs)} site pair{pluralize(pairs)}"
     if "twin" in spec and not spec["twin"]["is_first"]:
         text += " (standby)"

@@ -63,14 +63,12 @@ def internet_policy(pair: SitePair, side: str) -> InternetPolicy | None:
         untranslated = tuple(of_version(4, pair.remote_prefixes))
         return InternetPolicy(HEADQUARTERS, remote_prefixes=untranslated) if is_backhauled else None
     modes = class_modes(pair)
-    inbound = [*pair.internet_inbound, *(["tcp:22"] if pair.internet_allows_ssh else [])]
     return InternetPolicy(
         mode,
         tuple(
             ClassAccess(modes[each.name], class_matches(pair, each)) for each in CLASSES if each.name in modes
         ),
         pair.effective_targets,
-        tuple(map(_match, inbound)),
         adds_default_route=is_backhauled and EVERYWHERE[4] not in pair.remote_prefixes,
         falls_back=falls_back(pair),
         balances=pair.internet_balances,

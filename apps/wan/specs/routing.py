@@ -27,6 +27,10 @@ class RoutingSpecs:
         for network in LanNetwork.objects.filter(gateway__in=gateway_ids):
             self.networks[network.gateway_id].append(network)
 
+    def connects_branches(self, gateway_id: int) -> bool:
+        """Whether a headquarters has branch-to-branch routing."""
+        return gateway_id in self._settings and self._settings[gateway_id].connects_branches
+
     def bgp(self, gateway_id: int) -> BgpSpec:
         """Return a gateway's BGP neighbours."""
         return BgpSpec(

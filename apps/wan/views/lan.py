@@ -26,6 +26,7 @@ SETTINGS: Final = {
     "dns": ("lan#dns", ("has_resolver", "domain", "name_servers", "forwarded_domains")),
     "policy": ("security", ("zone_policy",)),
     "blocked": ("security", ("blocked_hosts",)),
+    "inbound": ("security", ("inbound_exceptions",)),
     "helpers": ("security", ("connection_helpers",)),
     "usage": ("traffic#top-hosts", ("counts_usage",)),
 }

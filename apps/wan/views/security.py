@@ -3,12 +3,16 @@
 from collections.abc import Iterator
 from typing import Final
 
+from django.db.models import Q
 from django.http import HttpRequest
 
 from apps.wan.engine.zones import ZoneRule, rules_of
 from apps.wan.formats.lan_spec import HELPERS
+from apps.wan.models import SitePair
 from apps.wan.models.history import LanHost
+from apps.wan.models.lan import KeptFirewall
 from apps.wan.selectors.firewall import age_text, rule_hits
+from apps.wan.specs.firewall import inherited_firewall
 from apps.wan.views.gateway_panels import GatewayPanels, gateway_panels, status_row
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.inventory.models import Site
@@ -27,6 +31,11 @@ def blocked_hosts(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
 def rules(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
     """Yield the zone rules with their hits."""
     return gateway_panels(request, site, _rules)
+
+
+def inbound(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the exceptions of the firewall towards providers."""
+    return gateway_panels(request, site, _inbound)
 
 
 def forwards(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
@@ -79,6 +88,33 @@ def _remark(own: GatewayPanels, rule: ZoneRule, sites: set[str]) -> str:
         effect = "applies to all sites" if rule.action == "deny" else "has no effect"
         return f"There is no site {min(missing)}, so this rule {effect}."
     return rule.comment
+
+
+def _inbound(own: GatewayPanels) -> SitePanel:
+    gateway, settings = own.gateway, own.status.settings
+    pairs = list(SitePair.objects.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway)))
+    kept = None if pairs else KeptFirewall.objects.filter(gateway=gateway).first()
+    inherited, closes_ports = inherited_firewall(gateway.pk, pairs, kept)
+    origins = dict.fromkeys(inherited, "Site pair" if pairs else "Deleted site pair")
+    origins |= dict.fromkeys(settings.inbound_exceptions, "Gateway")
+    rows = []
+    for exception, origin in origins.items():
+        accepts = (
+            "This source, to the gateway and its site" if "/" in exception else "Any source, to the gateway"
+        )
+        rows.append([Cell(exception), Cell(accepts), Cell(origin)])
+    is_headquarters = any(pair.gateway_b_id == gateway.pk for pair in pairs)
+    remote = "Remote prefixes behind its uplink also reach the branches. " if is_headquarters else ""
+    ports = "are closed to providers too" if closes_ports else "are not filtered"
+    return SitePanel(
+        "Inbound firewall",
+        ("Exception", "Accepts", "Set by"),
+        rows,
+        "No exceptions.",
+        note="From providers, the gateway forwards only replies, port forwards and these exceptions. "
+        f"{remote}Its own ports {ports}.",
+        actions=own.actions(("Edit exceptions", "settings/inbound/")),
+    )
 
 
 def _forwards(own: GatewayPanels) -> SitePanel:

@@ -7,7 +7,7 @@ import contextlib
 import json
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface
 from typing import Final, Literal, NamedTuple
@@ -85,6 +85,17 @@ def all_uplinks(destination: str) -> list[Uplink]:
                     or _uplink(kernel, port, destination, kernel.role_router(port, family_of(destination)))
                 )
     return [uplink for uplink in found if uplink]
+
+
+def with_default_route(candidates: Iterable[Port]) -> set[str]:
+    """Return the names of those that the system routes the Internet by, in any table and IP version."""
+    found = set()
+    with _Kernel() as kernel:
+        for port in candidates:
+            with contextlib.suppress(OSError):  # it may vanish at any moment
+                if any(route for anywhere in INTERNET.values() for route in kernel.routes_to(port, anywhere)):
+                    found.add(port.name)
+    return found
 
 
 class KnownUplinks:

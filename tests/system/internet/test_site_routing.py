@@ -61,3 +61,18 @@ def test_a_prefix_announced_at_one_branch_is_reachable_from_another_until_it_is_
         with black_hole("isp1"):
             wait_reached("b2", HOSTS["b2"], "10.50.0.1")
             wait_reached("b1", "10.50.0.1", WEB, [PUBLIC["isp2"]])
+
+
+def test_an_aggregate_connects_branches_only_with_branch_to_branch_routing(operator):
+    for site in ("b1", "b2"):
+        operator.change_pair(site, remote_prefixes=["10.0.0.0/8"])
+    for has_proxy in (False, True):
+        operator.change_pair("b1", has_tcp_proxy=has_proxy)
+        with operator.created("wan/gateway-routing", gateway="hq-gw", connects_branches=True):
+            wait_reached("b1", HOSTS["b1"], HOSTS["b2"])
+            wait_reached("b2", HOSTS["b2"], HOSTS["b1"])
+        operator.wait_applied("hq-gw")
+        wait_until(lambda: not seen_as("b1", HOSTS["b1"], HOSTS["b2"]), "the branches are apart")
+        wait_reached("b1", HOSTS["b1"], HOSTS["hq"])
+        assert not seen_as("b1", HOSTS["b1"], HOSTS["b2"])
+        assert not seen_as("b2", HOSTS["b2"], HOSTS["b1"])

@@ -94,7 +94,7 @@ def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page):
     click(page, "Edit site pair")
     other = page.context.new_page()
     other.goto(page.url)
-    other.get_by_label("Allow SSH from providers").uncheck()
+    other.get_by_label("Maximum hold-down (s)").fill("47")
     click(other, "Save")
     row = page.get_by_role("group", name="Link thresholds").locator("[data-row]").first
     row.get_by_label("Class").select_option("voice")
@@ -102,7 +102,7 @@ def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page):
     row.get_by_label("At most").fill("150")
     assert_all_looks(page, "a site pair")
     click(page, "Save")
-    expect(page.locator("#settings")).to_contain_text(re.compile(r"SSH from providers\s*Dropped"))
+    expect(page.locator("#settings")).to_contain_text(re.compile(r"Hold-down.* to 47 s", re.DOTALL))
     click(page, "History", "All changes of this site")
     expect(page.locator("tbody tr").first.locator("ins, del")).to_have_text(["voice=150ms"])
     assert_all_looks(page, "the changes")

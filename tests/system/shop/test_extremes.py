@@ -60,6 +60,7 @@ VALUES = {
     "forwarded_domains": [many("d{}.test=10.20.0.53", 32)],
     "connection_helpers": [["ftp", "tftp", "sip", "pptp"]],
     "blocked_hosts": [many("02:00:00:00:ff:{:02x}", 256)],
+    "inbound_exceptions": [[ALL], many("tcp:1{}", 64)],
     "sources": [[ALL], many("10.30.{}.0/24", 32)],
 }
 

@@ -46,6 +46,7 @@ LEFT_OUT = {
     },
     "is not in the model yet, and is tested alone": {
         "wan.site_pairs": "internet_inbound internet_allows_ssh",
+        "wan.lan_settings": "inbound_exceptions",
         "chains.attachment_points": "skipped_networks",
         "chains.chains": "priority is_one_way",
         "chains.signature_overrides": "sid action chain note",

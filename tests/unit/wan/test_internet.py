@@ -6,7 +6,6 @@ from typing import Any
 import pytest
 from django.utils import timezone
 
-from apps.wan.engine.traffic_classes import Match
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair
 from apps.wan.selectors import pair_list, pair_parts
@@ -59,11 +58,10 @@ def report(device: Device, first: str, age_s: int = 0) -> None:
     )
 
 
-def test_new_branch_breaks_out_locally_and_keeps_ssh(branch: SitePair) -> None:
+def test_new_branch_breaks_out_locally(branch: SitePair) -> None:
     a, b = specs_after(branch)
-    assert (a.internet.mode, a.internet.inbound) == ("local", (Match("tcp", 22, 22),))
+    assert a.internet.mode == "local"
     assert (a.proxy, b.internet, a.remote_prefixes) == (None, None, ("10.200.0.0/24",))
-    assert specs_after(branch, internet_allows_ssh=False)[0].internet.inbound == ()
 
 
 def test_a_pair_without_targets_follows_the_portal_wide_setting(branch, settings, admin_client):

@@ -104,7 +104,7 @@ def test_the_headquarters_trusted_networks_are_routed_from_its_branches(admin):
         ("dhcp-reservations", {"address": "10.11.1.1"}, "not be the gateway"),
         ("dhcp-reservations", {"address": "10.99.1.7"}, "has DHCP (10.11.1.0/24)"),
         ("dhcp-reservations", {"name": "a,b"}, "letters, digits"),
-        ("port-forwards", {"ports": "22"}, "shop-gw needs TCP 22 for SSH"),
+        ("port-forwards", {"ports": "22", "via": "headquarters"}, "hq-gw needs TCP 22 for SSH"),
         (
             "port-forwards",
             {"via": "headquarters", "protocol": "both", "ports": "45000"},

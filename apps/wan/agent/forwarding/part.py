@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable
 
 from apps.wan.agent.shared.part import GatewayState, Part
+from apps.wan.formats.lan_spec import NO_LAN
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.role import RoleContext
@@ -27,7 +28,12 @@ class ForwardingPart(Part):
 
     async def reconcile(self) -> None:
         """Turn forwarding on, unless protecting rules are missing. The part that lacks them reports why."""
-        if not self.state.unprotected:
+        settings = self.state.settings
+        if not (
+            self.state.described or settings.lan != NO_LAN or settings.standby or settings.bgp.neighbours
+        ):
+            await self.withdraw()  # only the firewall is left
+        elif not self.state.unprotected:
             await asyncio.to_thread(self._turn_on)
 
     def users(self) -> Iterable[PairSpec]:

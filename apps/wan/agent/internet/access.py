@@ -79,7 +79,7 @@ class InternetAccess:
         """Install what these pairs need, and remove the rest.
 
         Args:
-            is_active: ``False`` on a standby gateway, which has the firewall but checks no providers.
+            is_active: ``False`` on a standby gateway, which has the rules but checks no providers.
 
         Raises:
             InvalidInputError: the device lacks nftables, or its kernel rejects the rules.
@@ -243,13 +243,11 @@ def _networks(
         internal.update(pair.branch_prefixes, pair.remote_prefixes)
         internal.update(pair.internet.remote_prefixes if pair.internet else ())
     links = [link for pair in pairs for link in pair.links]
-    ends = (link.tunnel for link in links if link.tunnel)
     return Networks(
         marks,
         frozenset(network for name in marks for network in uplinks.networks[name]),
         frozenset(internal - set(EVERYWHERE.values())),
         frozenset(link.interface for link in links),
-        frozenset(tunnel.port for tunnel in ends if tunnel.source or not tunnel.endpoint),
         {
             mark: frozenset(link.interface for link in pair.links)
             for mark, pair in _return_marks(branch).items()

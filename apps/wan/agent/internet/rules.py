@@ -1,4 +1,4 @@
-"""The nftables rules of Internet access: steering, NAT, and the firewall towards providers.
+"""The nftables rules of Internet access: steering, NAT, and what may leave by a provider.
 
 The first packet of a connection selects its exit, which the conntrack mark stores. A connection whose mark is no longer
 usable is classified again. It then leaves by another interface, and for a masqueraded connection the kernel responds by
@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from apps.wan.agent.shared.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS
-from apps.wan.agent.shared.nft import interface_set, matches_of, prefix_set
+from apps.wan.agent.shared.nft import interface_set, matches_of, prefix_set, rejection
 from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
 from apps.wan.formats.lan_spec import PROTOCOLS, Forward
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec, QueuedClass
@@ -23,9 +23,8 @@ from nfvportal.datapath.linux.numbers import (
     AFTER_DNAT,
     AFTER_SNAT,
     DNS_REDIRECTION,
-    FIREWALL_FORWARD,
-    FIREWALL_INPUT,
     INTERNET_CONNECTIONS,
+    INTERNET_FORWARD,
     INTERNET_STEERING,
     REPLY_STEERING,
     SOURCE_NAT,
@@ -46,7 +45,6 @@ _NAMES, _NAMES_LIMITS = "names{}", "size 4096; flags timeout; timeout 1m"
 _DNS: Final = "meta l4proto { tcp, udp } th dport 53"
 _HEADER_BYTES: Final = {4: 40, 6: 60}
 _DROP_UNTRANSLATED: Final = f"ct status & snat == 0 ct mark set {UNTRANSLATED_MARK:#x} drop"
-_DROP_UNSOLICITED: Final = 'drop comment "unsolicited traffic from a provider"'
 # The kernel removes an uplink's address before its routes, and masquerades with another interface's address meanwhile.
 _DROP_BORROWED: Final = (
     "oifname @uplinks ct direction original ct status snat ip saddr @internal ip saddr @private "
@@ -54,16 +52,6 @@ _DROP_BORROWED: Final = (
 )
 _FROM_BRANCH: Final = "ip saddr @branches ip daddr != @internal"
 _SET_MSS: Final = "tcp flags & (syn | rst) == syn tcp option maxseg size set"
-_LINK_PROTOCOLS: Final = {
-    4: ("udp sport 67 udp dport 68", "meta l4proto { 2, 112 }"),  # DHCP; IGMP and VRRP
-    6: ("udp dport 546", "icmpv6 type { 130-136, 143 }", "meta l4proto 112"),  # DHCP; MLD and ND; VRRP
-}
-# A connection between sites with global IPv6 addresses takes the Internet when its route through the tunnels goes.
-# So being established admits only replies there, and a helper's connections.
-_KNOWN_CONNECTIONS: Final = {
-    4: ("ct state { established, related } accept",),
-    6: ("ct direction reply accept", "ct state related accept", "ct status expected accept"),
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +63,6 @@ class Networks:
         nearby: prefixes of those interfaces, where the providers' routers are.
         internal: prefixes of this site and the others.
         links: interfaces of all WAN links.
-        tunnel_ports: UDP ports on which tunnels listen.
         returns: mark -> the links of a site pair, for replies that no default route leads back to it.
         shared: uplink -> the address that moves to the standby. Masquerading would not select it.
         forwards: the port forwards at the headquarters.
@@ -86,7 +73,6 @@ class Networks:
     nearby: frozenset[str]
     internal: frozenset[str]
     links: frozenset[str]
-    tunnel_ports: frozenset[int]
     returns: Mapping[int, frozenset[str]] = field(default_factory=dict)
     shared: Mapping[str, str] = field(default_factory=dict)
     forwards: Sequence[Forward] = ()
@@ -141,13 +127,13 @@ def branch_rules(
 ) -> str:
     """Return the tables of a branch. Its QoS ``classes`` avoid the providers of their last-resort links."""
     ipv4 = [
-        *_firewall(policy, networks, 4, _clamps(exits, 4)),
+        *_exit_filter(policy, networks, 4, _clamps(exits, 4)),
         *_break_out(exits if policy.uses(LOCAL) else Exits(), classes),
         *_steering(policy, networks, exits if policy.uses(LOCAL) else Exits()),
         *_return_path(networks),
         *_branch_nat(networks),
     ]
-    ipv6 = _firewall(policy, networks, 6, _clamps(exits, 6), exits.dead)
+    ipv6 = _exit_filter(policy, networks, 6, _clamps(exits, 6), exits.dead)
     return _table(4, networks, ipv4) + _table(6, networks, ipv6)
 
 
@@ -155,12 +141,12 @@ def headquarters_rules(pairs: Iterable[PairSpec], networks: Networks) -> str:
     """Return the table that translates the addresses of these pairs' branches, also for the TCP proxy."""
     nat = chain("hub_nat", SOURCE_NAT, *_translation(f"{_FROM_BRANCH} ip daddr != @private", networks))
     return _table(
-        4, networks, [*_hub_firewall(pairs), nat, chain("hub_borrowed", AFTER_SNAT, _DROP_BORROWED)]
+        4, networks, [*_hub_leak_guard(pairs), nat, chain("hub_borrowed", AFTER_SNAT, _DROP_BORROWED)]
     )
 
 
 def branch_guard(table: str, policy: InternetPolicy, networks: Networks) -> str:
-    """Return the guard tables of a branch: its firewall, and a drop of what needs NAT and did not get it."""
+    """Return the guard tables of a branch: what may leave by a provider, but not without the NAT that it needs."""
     untranslated = chain(
         "untranslated",
         AFTER_SNAT,
@@ -169,23 +155,17 @@ def branch_guard(table: str, policy: InternetPolicy, networks: Networks) -> str:
         "ct direction reply ct status & dnat == 0 accept",  # to a trusted source, or of the TCP proxy
         'ip saddr @internal ip saddr @private drop comment "a LAN address must not leave by a provider"',
     )
-    ipv4 = _table(4, networks, [*_firewall(policy, networks, 4), untranslated], table)
-    return ipv4 + _table(6, networks, _firewall(policy, networks, 6), table)
+    ipv4 = _table(4, networks, [*_exit_filter(policy, networks, 4), untranslated], table)
+    return ipv4 + _table(6, networks, _exit_filter(policy, networks, 6), table)
 
 
 def headquarters_guard(table: str, pairs: Iterable[PairSpec], networks: Networks) -> str:
     """Return the guard table for ``headquarters_rules``."""
-    return _table(4, networks, _hub_firewall(pairs), table)
+    return _table(4, networks, _hub_leak_guard(pairs), table)
 
 
-def _hub_firewall(pairs: Iterable[PairSpec]) -> Iterator[str]:
-    inbound = "iifname @uplinks ip daddr @branches ip saddr != @internal ip saddr != @private"
+def _hub_leak_guard(pairs: Iterable[PairSpec]) -> Iterator[str]:
     yield prefix_set("branches", 4, [prefix for pair in pairs for prefix in pair.branch_prefixes])
-    yield chain(
-        "hub_forward",
-        FIREWALL_FORWARD,
-        f"{inbound} ct state {{ new, invalid }} ct status & dnat == 0 {_DROP_UNSOLICITED}",
-    )
     # After NAT: what still has a branch's address was not translated.
     yield chain("hub_leak_guard", AFTER_SNAT, f"oifname @uplinks {_FROM_BRANCH} goto hub_untranslated")
     yield chain(
@@ -220,7 +200,7 @@ def _break_out(providers: Exits, classes: Sequence[QueuedClass]) -> Iterator[str
             for mark, own in groups.items()
             if own
         ),
-        _use(marks[0]) if marks else _reject(4, "no provider is available"),
+        _use(marks[0]) if marks else rejection(4, "no provider is available"),
     )
     used, detours = {*marks[:1], *shares, *providers.kept_hosts}, {}
     for each in classes:
@@ -258,7 +238,7 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
     exits = {
         LOCAL: "goto break_out",
         HEADQUARTERS: f"ct mark set {HEADQUARTERS_MARK:#x} accept",
-        OFF: _reject(4, "Internet access is off"),
+        OFF: rejection(4, "Internet access is off"),
     }
     links = quoted(networks.links)  # nft 1.0 takes no named set after fib
     yield from _reversed(policy, networks)
@@ -282,7 +262,7 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
         f"ct mark {HEADQUARTERS_MARK:#x} accept" if policy.uses(HEADQUARTERS) else "",
         "fib daddr type { local, broadcast, multicast } accept",
         f"{lost} {_use(marks[0])}" if lost else "",
-        f"ip daddr @private fib daddr oifname {links} {_reject(4, 'a private network that is no remote prefix')}"
+        f"ip daddr @private fib daddr oifname {links} {rejection(4, 'a private network that is no remote prefix')}"
         if policy.adds_default_route
         else "",
         "ip daddr @private accept",
@@ -366,7 +346,7 @@ def _branch_nat(networks: Networks) -> Iterator[str]:
     )
 
 
-def _firewall(
+def _exit_filter(
     policy: InternetPolicy,
     networks: Networks,
     version: int,
@@ -377,34 +357,13 @@ def _firewall(
     for at, each in enumerate(policy.classes):
         if any(match.name for match in each.match):
             yield named_set(_NAMES.format(at), f"ipv{version}_addr; {_NAMES_LIMITS}", ())
-    exceptions = list(matches_of(policy.inbound, version))
-    trusted = [match for match in exceptions if " saddr " in match]
-    ports = [match for match in exceptions if " dport " in match]
-    ports += [f"udp dport {port}" for port in sorted(networks.tunnel_ports)]
-    yield chain("input", FIREWALL_INPUT, "iifname @uplinks goto to_gateway")
-    yield chain(
-        "to_gateway",
-        "",
-        "meta l4proto != tcp ct state { established, related } accept",
-        # TCP is filtered by its SYN alone, so that sessions survive which are older than connection tracking.
-        "tcp flags & (syn | ack) != syn accept",
-        *(f"{match} accept" for match in (*_LINK_PROTOCOLS[version], *ports, *trusted, "ct status dnat")),
-        _DROP_UNSOLICITED,
-    )
     yield chain(
         "forward",
-        FIREWALL_FORWARD,
+        INTERNET_FORWARD,
         "iifname @uplinks goto from_provider",
         "oifname @uplinks goto to_provider",
     )
-    yield chain(
-        "from_provider",
-        "",
-        *clamps,
-        *_KNOWN_CONNECTIONS[version],
-        *(f"{match} accept" for match in (*trusted, "ct status dnat")),
-        _DROP_UNSOLICITED,
-    )
+    yield chain("from_provider", "", *clamps)
     if version == 4:
         nearby = ["ip daddr @nearby"] if policy.uses(LOCAL) else []
         allowed = [f"meta mark {PROVIDER_MARKS}", *nearby]
@@ -412,17 +371,17 @@ def _firewall(
         public = "ip6 saddr != @private ip6 daddr != @private ip6 daddr != @internal"
         allowed = [public] if policy.mode == LOCAL else []
     restricted = [match for mode, match in _class_matches(policy, version) if version == 6 and mode != LOCAL]
-    refusals = ('meta l4proto tcp reject with tcp reset comment "{}"', _reject(6, "{}")) if dead else ()
+    refusals = ('meta l4proto tcp reject with tcp reset comment "{}"', rejection(6, "{}")) if dead else ()
     yield chain(
         "to_provider",
         "",
         "ct state { invalid, untracked } drop",  # NAT skips these
         *clamps,
         "ct direction reply accept",
-        *(f"{match} {_reject(6, 'this class may not use IPv6 break-out')}" for match in restricted),
+        *(f"{match} {rejection(6, 'this class may not use IPv6 break-out')}" for match in restricted),
         *(f"oifname {quoted(dead)} ct state new {each.format('the provider is down')}" for each in refusals),
         *(f"{match} accept" for match in allowed),
-        _reject(version, "this traffic may not leave by a provider"),
+        rejection(version, "this traffic may not leave by a provider"),
     )
 
 
@@ -434,7 +393,3 @@ def _table(version: int, networks: Networks, parts: Iterable[str], table: str = 
         prefix_set("internal", version, networks.internal),
     )
     return "\n".join([f"table {FAMILIES[version]} {table} {{", *sets, *parts, "}\n"])
-
-
-def _reject(version: int, reason: str) -> str:
-    return f'reject with {"icmpv6" if version == 6 else "icmp"} type admin-prohibited comment "{reason}"'

@@ -24,6 +24,11 @@ def interface_set(name: str, interfaces: Iterable[str]) -> str:
     return named_set(name, "ifname", [f'"{each}"' for each in interfaces])
 
 
+def rejection(version: int, reason: str) -> str:
+    """Return the statement that rejects a packet as prohibited."""
+    return f'reject with {"icmpv6" if version == 6 else "icmp"} type admin-prohibited comment "{reason}"'
+
+
 def matches_of(matches: Collection[Match], version: int = 4) -> Iterator[str]:
     """Yield the alternatives of a class. They match a server's replies too."""
     family, address = FAMILIES[version], IPv6Address if version == 6 else IPv4Address

@@ -2,7 +2,7 @@
 
 import re
 import socket
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_interface
 from typing import Final
@@ -64,18 +64,44 @@ def site_prefixes(pair: PairSpec) -> list[str]:
     return [prefix for prefix in pair.remote_prefixes if not is_default_route(prefix)]
 
 
-def find_uplinks(pairs: Collection[PairSpec]) -> Uplinks:
-    """Return the uplinks of these site pairs.
+def wireguard_underlays(pairs: Iterable[PairSpec]) -> set[str]:
+    """Return the interfaces that carry the WireGuard tunnels of these site pairs."""
+    tunnels = (link.tunnel for pair in pairs for link in pair.links)
+    return {tunnel.underlay for tunnel in tunnels if tunnel and not tunnel.source}
 
-    An interface with an address in a virtual subnet carries the LAN, unless another interface does.
+
+def held_networks(addresses: Iterable[str]) -> dict[str, str]:
+    """Return prefix -> address, for the addresses of an interface."""
+    return {str(each.network): str(each.ip) for each in map(ip_interface, addresses)}
+
+
+def lan_interfaces(
+    candidates: Collection[str],
+    held: Mapping[str, Mapping[str, str]],
+    subnets: Iterable[str],
+    networks: Iterable[str] = (),
+) -> set[str]:
+    """Return the candidates that carry the LAN: they have an address in a subnet that no other interface is in.
+
+    Args:
+        held: the ``held_networks`` of each interface.
+        networks: prefixes on further interfaces.
     """
+    inner = [*networks, *(own for name in held if name not in candidates for own in held[name].values())]
+    unserved = [each for each in subnets if not any(containing(own, [each]) for own in inner)]
+    return {
+        name for name in candidates if any(containing(own, unserved) for own in held.get(name, {}).values())
+    }
+
+
+def find_uplinks(pairs: Collection[PairSpec]) -> Uplinks:
+    """Return the uplinks of these site pairs."""
     links = [(pair, link) for pair in pairs for link in pair.links]
-    interfaces = {link.interface for _, link in links}
-    underlays = {link.tunnel.underlay for _, link in links if link.tunnel and not link.tunnel.source}
+    interfaces, underlays = {link.interface for _, link in links}, wireguard_underlays(pairs)
     if not underlays:
         return Uplinks()
     held = {
-        name: {str(each.network): str(each.ip) for each in map(ip_interface, addresses)}
+        name: held_networks(addresses)
         for name, addresses in interface_addresses().items()
         if name not in interfaces
     }
@@ -85,11 +111,9 @@ def find_uplinks(pairs: Collection[PairSpec]) -> Uplinks:
         for network, address in held[name].items()
     }
     subnets = [prefix for pair in pairs if pair.side == "a" for prefix in pair.subnets.values()]
-    unserved = [each for each in subnets if not any(containing(own, [each]) for _, own in lans.values())]
     networks = {
         name: tuple(sorted(held.get(name, ())))
-        for name in sorted(underlays - interfaces)
-        if not any(containing(address, unserved) for address in held.get(name, {}).values())
+        for name in sorted(underlays - interfaces - lan_interfaces(underlays, held, subnets))
     }
     owners: dict[str, str] = {}
     for pair, link in sorted(

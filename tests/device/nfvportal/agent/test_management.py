@@ -15,7 +15,7 @@ from websockets.asyncio.server import serve
 from websockets.exceptions import ConnectionClosed
 
 from nfvportal.agent.portal import Portal
-from nfvportal.agent.roles import ROLES
+from nfvportal.agent.roles import ROLES, ROLLING_BACK
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.common import wire
 from nfvportal.datapath.linux.commands import ProgramMissingError, find_program, run_command
@@ -92,10 +92,8 @@ class Bed:
                     if self.desired:
                         await peer.send(self.desired)
 
-    async def want(self, revision, match):
-        self.desired = wire.encode(
-            {"type": "desired", "role": ROLE, "revision": revision, "spec": {"drop": match}}
-        )
+    async def want(self, revision, spec, role=ROLE):
+        self.desired = wire.encode({"type": "desired", "role": role, "revision": revision, "spec": spec})
         await self.peer.send(self.desired)
 
     def last(self, kind):
@@ -112,9 +110,9 @@ class Bed:
         assert self.peer.remote_address[0] == facts["address"]
 
     @contextlib.asynccontextmanager
-    async def agent(self):
+    async def agent(self, role=ROLE):
         self.frames.clear()
-        agent = Agent(AgentOptions("gw", self.folder / "token", Portal(URL), self.folder, (ROLE,)), Random(1))
+        agent = Agent(AgentOptions("gw", self.folder / "token", Portal(URL), self.folder, (role,)), Random(1))
         running = asyncio.create_task(agent.run())
         yield
         agent.stop()
@@ -127,7 +125,7 @@ def names(monkeypatch, tmp_path):
     for name, value in FASTER.items():
         monkeypatch.setattr(f"nfvportal.agent.{name}", value)
     monkeypatch.setattr("nfvportal.agent.portal_names.RESOLVER_FILES", ())
-    monkeypatch.setattr("nfvportal.agent.runner.ROLLING_BACK", {ROLE})
+    monkeypatch.setattr("nfvportal.agent.runner.ROLLING_BACK", {ROLE, *ROLLING_BACK})
     monkeypatch.setitem(ROLES, ROLE, f"{__name__}:Firewall")
     request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -addext subjectAltName=DNS:portal.test"
     run_command([*request.split(), "-keyout", f"{tmp_path}/key", "-out", f"{tmp_path}/cert"])
@@ -207,10 +205,10 @@ def test_a_change_that_cuts_the_device_off_is_rolled_back_across_a_restart(tmp_p
         async with bed.serve():
             async with bed.agent():
                 await bed.uses(1, is_fallback=False)
-                await bed.want(1, "")
+                await bed.want(1, {"drop": ""})
                 await eventually(lambda: bed.last("applied"))
                 await eventually(lambda: json.loads((tmp_path / "rollback.json").read_text()) == {})
-                await bed.want(2, f"ip saddr {SERVER}")
+                await bed.want(2, {"drop": f"ip saddr {SERVER}"})
                 await eventually(is_cut)
             async with bed.agent():
                 error = f"{wire.ROLLED_BACK} Revision 1 is in effect."
@@ -221,3 +219,40 @@ def test_a_change_that_cuts_the_device_off_is_rolled_back_across_a_restart(tmp_p
                 drop("")
 
     asyncio.run(scenario(Bed(tmp_path)))
+
+
+@in_namespace
+def test_a_gateway_undoes_a_firewall_that_closes_its_management_tunnel(tmp_path):
+    """The portal is behind the operator's VXLAN, whose packets are unsolicited in both directions."""
+    role = "wan.gateway"
+
+    def tunnel(near, far):
+        ip(f"link add vx0 up type vxlan id 1 dstport 4789 local 192.168.1.{near} remote 192.168.1.{far}")
+        ip(f"address add 172.16.0.{near}/24 dev vx0")
+
+    def firewall(**settings):
+        return {"pairs": [], "firewall": {"former_uplinks": ["wan1"], **settings}}
+
+    async def confirmed(revision):
+        await eventually(lambda: bed.last("applied").get("revision") == revision)
+        await eventually(lambda: json.loads((tmp_path / "rollback.json").read_text()) == {})
+        assert bed.last("applied")["ok"]
+
+    async def scenario():
+        async with bed.serve(), bed.agent(role):
+            await eventually(lambda: bed.last("hello"))
+            await bed.want(1, firewall(), role)
+            await confirmed(1)
+            await bed.want(2, firewall(closes_ports=True), role)
+            error = f"{wire.ROLLED_BACK} Revision 1 is in effect."
+            await eventually(lambda: bed.last("applied").get("error") == error)
+            await bed.want(3, firewall(closes_ports=True, inbound=["udp:4789"]), role)
+            await confirmed(3)
+
+    bed = Bed(tmp_path)
+    tunnel(2, 1)
+    with inside_network(bed.far):
+        tunnel(1, 2)
+    ip(f"route add {SERVER} via 172.16.0.1")
+    bed.cut(f"iifname != vx0 ip daddr {SERVER}")
+    asyncio.run(scenario())

@@ -87,7 +87,11 @@ def test_a_branch_stays_closed_without_its_agent_and_without_nft(bed, tmp_path, 
     assert (forwarding(bed), bed.run("a", "nft list tables")) == ("0", "")
 
 
-def test_an_unmanaged_site_stays_open(bed):
+def test_an_unmanaged_site_keeps_its_own_ports_open_and_its_lan_closed(bed):
     bed.configure(None)
-    wait_until(lambda: bed.source_seen() == HOST, "nothing is filtered or translated")
+    bed.wait_applied()
+    bed.agent_kill("a")
+    bed.run("a", "nft flush ruleset")
+    wait_until(lambda: bed.source_seen() == HOST, "nothing outbound is filtered or translated")
     wait_until(lambda: connects(bed, "a", FIBER, CLOSED_PORT), "the gateway's ports are open")
+    assert not connects(bed, "host", HOST, CLOSED_PORT)

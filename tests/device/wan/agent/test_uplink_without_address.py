@@ -12,9 +12,7 @@ from nfvportal.datapath.linux.nftables import NftTable
 from tests.device.in_namespace import add_wire, in_namespace, ip
 
 SITES, BRANCH, HOST, UPLINK, WEB = "10.0.0.0/8", "10.2.0.0/24", "10.2.0.10", "192.168.1.2", "198.51.100.10"
-NETWORKS = Networks(
-    {"wan": 1}, frozenset({"192.168.1.0/24"}), frozenset({SITES}), frozenset({"wan"}), frozenset()
-)
+NETWORKS = Networks({"wan": 1}, frozenset({"192.168.1.0/24"}), frozenset({SITES}), frozenset({"wan"}))
 RULES = {
     "branch": branch_rules(InternetPolicy("local"), NETWORKS, Exits()),
     "headquarters": headquarters_rules([SimpleNamespace(branch_prefixes=[BRANCH])], NETWORKS),

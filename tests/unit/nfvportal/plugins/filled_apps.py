@@ -56,7 +56,7 @@ PAIR_OPTIONS = {
     "internet_classes": ["backup=off"],
     "internet_targets": ["192.0.2.6"],
     "internet_inbound": ["tcp:2222"],
-    "internet_allows_ssh": False,
+    "internet_allows_ssh": True,
     "name_servers": ["10.2.0.53"],
 }
 VPN_KEY, PASSWORD = "a VPN key of 26 characters", " no: 'yes' #1 "
@@ -154,6 +154,7 @@ def lan_fill(actor):
         forwarded_domains=["corp.test=10.2.0.53"],
         connection_helpers=["ftp"],
         blocked_hosts=["02:00:00:00:00:66"],
+        inbound_exceptions=["198.51.100.0/24"],
     )
     gateway = first.gateway_b
     add(lan.LanSettings, has_resolver=False, name_servers=["10.2.0.53"], counts_usage=False)

@@ -1,0 +1,1 @@
+"""The firewall of a gateway: towards its providers, and between its branches."""
