@@ -194,6 +194,16 @@ class Settings(_LanSection):
     effect_fields = ("zone_policy", "blocked_hosts")
     address_fields = ("blocked_hosts", "inbound_exceptions", "name_servers", "forwarded_domains")
 
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of sources that lose their inbound exception."""
+        for each in (each for each in records if each.section == "wan.lan_settings"):
+            before = each.before.get("inbound_exceptions", ())
+            after = each.after.get("inbound_exceptions", () if each.action == "delete" else before)
+            kept = [one for one in after if "/" in one]
+            if lost := [one for one in before if "/" in one and not containing(one, kept)]:
+                yield f"{each.key[0]} no longer forwards connections from {names_line(lost)}; open ones end."
+
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return rows for the domains, and the helpers as choices."""
         domains = widgets.RowsField(

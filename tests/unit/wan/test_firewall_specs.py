@@ -11,6 +11,7 @@ from apps.wan.services.pairs import pair_delete, pair_fields_save
 from apps.wan.services.routing import routing_save
 from apps.wan.specs.gateway import gateway_spec
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.services import config_apply
 from nfvportal.portal.inventory.models import DeviceMark
 from tests.unit.wan.branches import headquarters_make
 
@@ -106,3 +107,18 @@ def test_branches_are_kept_apart_until_they_are_connected(hub):
     routing_save(routing=GatewayRouting(gateway=hub), fields={"connects_branches": True}, actor="test")
     assert "separates_branches" not in firewall(hub)
     assert rejected() == [None, None]
+
+
+def test_a_change_warns_of_the_connections_that_the_firewall_ends(hub):
+    def warnings(section, **fields):
+        return config_apply({section: [{"gateway": hub.name, **fields}]}, actor="test").warnings
+
+    assert not warnings("wan.gateway_routing", connects_branches=True)
+    assert not warnings("wan.gateway_routing", public_addresses=["hq.example.com"])
+    (warning,) = warnings("wan.gateway_routing", connects_branches=False)
+    assert warning == f"Open connections between the branches of {hub} end."
+
+    assert not warnings("wan.lan_settings", inbound_exceptions=["192.0.2.0/25", "198.51.100.0/24", "tcp:22"])
+    assert not warnings("wan.lan_settings", domain="hq.test")
+    (warning,) = warnings("wan.lan_settings", inbound_exceptions=["192.0.2.0/24"])
+    assert "from 198.51.100.0/24;" in warning
