@@ -106,6 +106,9 @@ def _inbound(own: GatewayPanels) -> SitePanel:
     is_headquarters = any(pair.gateway_b_id == gateway.pk for pair in pairs)
     remote = "Remote prefixes behind its uplink also reach the branches. " if is_headquarters else ""
     ports = "are closed to providers too" if closes_ports else "are not filtered"
+    doubt = own.status.unconfirmed.message if own.status.unconfirmed else own.status.error
+    if not (pairs or kept or own.status.networks or settings.pk):
+        doubt = "The firewall starts with the gateway's first site pair or network."
     return SitePanel(
         "Inbound firewall",
         ("Exception", "Accepts", "Set by"),
@@ -113,6 +116,7 @@ def _inbound(own: GatewayPanels) -> SitePanel:
         "No exceptions.",
         note="From providers, the gateway forwards only replies, port forwards and these exceptions. "
         f"{remote}Its own ports {ports}.",
+        warning=doubt,
         actions=own.actions(("Edit exceptions", "settings/inbound/")),
     )
 

@@ -49,6 +49,7 @@ def test_a_new_branch_closes_ssh_and_a_headquarters_keeps_its_ports(hub):
 
 
 def test_any_gateway_has_exceptions_of_its_own(hub, admin_client):
+    assert "The firewall starts with" in admin_client.get(f"/sites/{hub.site_id}/security/").text
     add(hub, "lyon", "10.1.1.0/24")
     row = LanSettings(gateway=hub)
     with pytest.raises(InvalidInputError, match=r"inbound_exceptions.*like tcp:443"):
@@ -58,6 +59,7 @@ def test_any_gateway_has_exceptions_of_its_own(hub, admin_client):
     page = admin_client.get(f"/sites/{hub.site_id}/security/").text
     assert "2001:db8::/32" in page
     assert "own ports are not filtered" in page
+    assert f"{hub} is not connected to the portal" in page
 
 
 @pytest.mark.parametrize(
