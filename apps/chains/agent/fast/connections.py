@@ -24,6 +24,7 @@ from nfvportal.datapath.plane.records import Record, room, word
 
 _next_state, _has_ended = inlined(reference.next_state), inlined(reference.has_ended)
 _is_lasting, _timeout_us = inlined(reference.is_lasting), inlined(reference.timeout_us)
+_is_from_client = inlined(reference.is_from_client)
 
 
 class ConnectionTable(Record):
@@ -82,6 +83,13 @@ def port_key(table: int, port: int) -> int:
 @inlined
 def _end_of(key: int) -> int:
     return key + load8(key + KEY_BYTES - 1)
+
+
+@inlined
+def is_from_client(key: int, flags: int) -> bool:
+    """Whether the sender of an unknown flow has opened it."""
+    end = _end_of(key)
+    return _is_from_client(load8(end - 1), flags, net16(end - 5), net16(end - 3))
 
 
 @inlined

@@ -12,6 +12,7 @@ from apps.chains.agent.fast.connections import (
     ConnectionTable,
     add_connection,
     find_connection,
+    is_from_client,
     make_room,
     track,
 )
@@ -113,7 +114,7 @@ def _firewall(journal: int, instance: int, seen: int, flags: int, at_us: int) ->
             return PASS
         return DROP if not forward and load64(seen + PROTO) == TCP else rule_value(journal, rules, seen)
     verdict = rule_value(journal, rules, seen)
-    if verdict == PASS:
+    if verdict == PASS and is_from_client(seen, flags):
         if not make_room(journal, table, seen, at_us):
             return DROP
         track(journal, table, add_connection(journal, table, seen, generation), at_us, flags, 0)

@@ -23,6 +23,8 @@ from apps.chains.engine.packets.protocols import ACK, FIN, ICMP, ICMPV6, RST, SY
 
 TRANSITORY_US, UDP_US, TCP_US = 240_000_000, 300_000_000, 7_440_000_000
 DNS_PORT, NTP_PORT = 53, 123
+# Clients take their ports from here on: Linux from this one, others from 49152 (RFC 6335).
+EPHEMERAL_PORT = 32_768
 # The bits of a connection's state. ``CONFIRMED``: its initiator has sent an ACK.
 ANSWERED, CONFIRMED, FIN_SENT, FIN_RECEIVED, RESET, ESTABLISHED = 1, 2, 4, 8, 16, 32
 HOST_SHARE: Final = 3
@@ -40,6 +42,13 @@ def next_state(state: int, flags: int, is_reply: int) -> int:
     if is_reply:
         return state | ANSWERED | (FIN_RECEIVED if flags & FIN else 0)
     return state | (CONFIRMED if flags & (SYN | ACK) == ACK else 0) | (FIN_SENT if flags & FIN else 0)
+
+
+def is_from_client(proto: int, flags: int, source_port: int, destination_port: int) -> bool:
+    """Whether the sender of an unknown flow has opened it. In the middle of a TCP connection, only the ports tell."""
+    if proto != TCP or flags & (SYN | ACK) == SYN:
+        return True
+    return destination_port < min(source_port, EPHEMERAL_PORT)
 
 
 def has_ended(state: int) -> bool:

@@ -5,14 +5,15 @@ matches decides; ``default``: an action (deny); ``is_stateful`` (true); ``flows_
 with a TCP reset or an ICMP error. Packets that are not IP pass:
 filtering them is the switch's task. Later fragments follow their first. Where a rule asks for ports of TCP or UDP that
 nobody can read (a lone fragment, a header that is cut), the packet is dropped (RFC 1858). ICMP errors pass with the
-flow that they are about, if it was allowed: else anybody could name a sender whom the rules trust.
+flow that they are about, if it was allowed: else anybody could name a sender whom the rules trust. A TCP connection
+from before the firewall is noted only by a packet of its client: else its server could keep a denied one open.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from apps.chains.engine.nfs.connections import Connection, ConnectionFunction, as_data
+from apps.chains.engine.nfs.connections import Connection, ConnectionFunction, as_data, is_from_client
 from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, FlowMatch, read_match, rule_name
 from apps.chains.engine.nfs.network_function import FLOWS_MAX, generation_of, reverse_key
 from apps.chains.engine.nfs.settings import Settings
@@ -90,7 +91,8 @@ class Firewall(ConnectionFunction):
         known = self.find(key, at_us, flags) or self.find(reverse_key(key), at_us, flags)
         if known is None:
             rule = _STRAY if packet.quote else self._verdict(key, has_ports)
-            if rule.action != "allow":
+            ports = int.from_bytes(key[-5:-3]), int.from_bytes(key[-3:-1])
+            if rule.action != "allow" or not is_from_client(key[-1], flags, *ports):
                 return rule
             if not self.make_room(key, at_us):
                 return _FULL

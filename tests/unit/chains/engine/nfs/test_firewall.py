@@ -4,11 +4,13 @@ import ipaddress
 import random
 from dataclasses import replace
 
+import pytest
+
 from apps.chains.engine.nfs.firewall import Firewall
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
-from apps.chains.engine.packets.protocols import TCP, UDP
-from tests.unit.chains.engine.nfs.making import error_about, packet
+from apps.chains.engine.packets.protocols import SYN, TCP, UDP
+from tests.unit.chains.engine.nfs.making import answer_to, error_about, packet
 
 
 def test_first_match_decides_then_the_default() -> None:
@@ -41,6 +43,23 @@ def test_replies_pass_only_when_stateful_and_only_after_the_request() -> None:
     assert stateful.process(reply, 2)
     assert not stateless.process(reply, 2)
     assert not stateful.process(packet("1.1.1.1", "10.0.0.1", 81, 1000), 3)
+
+
+@pytest.mark.parametrize(("client_port", "server_port"), [(40_000, 22), (2000, 22), (40_000, 50_000)])
+def test_a_server_that_speaks_first_does_not_keep_a_denied_connection_open(client_port, server_port) -> None:
+    request = packet("1.1.1.1", "10.0.0.1", client_port, server_port)
+    by_port = {"rules": [{"action": "deny", "dst_port": [server_port]}], "default": "allow"}
+    outbound = {"rules": [{"action": "allow", "src": "10.0.0.0/8"}]}
+    for firewall in (Firewall(by_port), Firewall(outbound)):
+        assert firewall.process(answer_to(request), 0)
+        assert not firewall.process(request, 1)
+
+
+def test_a_handshake_tells_the_client_whatever_the_ports() -> None:
+    firewall = Firewall({"rules": [{"action": "allow", "src": "10.0.0.0/8"}]})
+    request = packet("10.0.0.1", "1.1.1.1", 800, 2049, flags=SYN)
+    assert firewall.process(request, 0)
+    assert firewall.process(answer_to(request), 1)
 
 
 def test_icmp_errors_pass_with_an_allowed_flow_alone() -> None:
