@@ -11,6 +11,7 @@ from nfvportal.common.inputs.values import quoted
 
 # Link-local like the ends of tunnels, and above both these and the addresses that clouds use.
 PROXY_POOL: Final = IPv4Network("169.254.192.0/18")
+HEADQUARTERS_POOL: Final = IPv4Network("169.254.176.0/21")
 # From the discard prefix of RFC 6666: no packet has such an address.
 PLACEHOLDER_PREFIX: Final = "100::4e46:"
 LABEL: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
@@ -52,10 +53,21 @@ def network_of(own: str) -> str:
 
 
 def is_proxy_subnet(prefix: str) -> bool:
-    """Whether a virtual subnet is a single address that only the gateway's TCP proxy uses, or its placeholder."""
+    """Whether a prefix is a single address that only a gateway's TCP proxy uses, or its placeholder."""
     if ":" in prefix:
         return prefix.startswith(PLACEHOLDER_PREFIX)
-    return prefix.endswith("/32") and IPv4Address(prefix[:-3]) in PROXY_POOL
+    return prefix.endswith("/32") and any(
+        IPv4Address(prefix[:-3]) in pool for pool in (PROXY_POOL, HEADQUARTERS_POOL)
+    )
+
+
+def headquarters_prefix(gateway_id: int) -> str:
+    """Return where the TCP proxy of a headquarters with networks listens, however these are numbered.
+
+    >>> headquarters_prefix(258)
+    '169.254.177.2/32'
+    """
+    return f"{HEADQUARTERS_POOL[gateway_id % HEADQUARTERS_POOL.num_addresses]}/32"
 
 
 def placeholder_of(proxy_subnet: str) -> str:

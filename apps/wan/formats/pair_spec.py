@@ -174,7 +174,7 @@ class Proxy:
     """The TCP proxy.
 
     Args:
-        addresses: of this gateway: at side ``a`` one in each virtual subnet, at side ``b`` the one that it listens on.
+        addresses: of this gateway: at side ``a`` one in each virtual subnet, at side ``b`` those that it listens on.
         hosts: prefixes of this site whose connections are proxied.
         peer_hosts: those of the other site. The peer may open connections for no others.
         peer: the address that side ``a`` connects to; empty at side ``b``.

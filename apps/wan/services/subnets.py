@@ -49,6 +49,8 @@ def with_automatic(
 ) -> list[Subnet]:
     """Add a subnet for each LAN network of the branch, and an address for the TCP proxy on each further link.
 
+    The proxy gets at least one, which keeps its connections open while the networks are renumbered.
+
     Args:
         before: the automatic subnets so far, which keep their index and preferred link.
     """
@@ -74,9 +76,8 @@ def with_automatic(
         if all(each.prefix != prefix for each in given):
             add(prefix, VirtualSubnet.NETWORK, range(1, PROXY_INDEXES[0]))
     spread = of_version(4, (each.prefix for each in subnets if each.is_default or not each.origin))
-    for _, prefix in zip(
-        range(min(len(links), SUBFLOW_LIMIT) - len(spread)), _proxy_prefixes(pair), strict=False
-    ):
+    proxy_count = max(1, min(len(links), SUBFLOW_LIMIT) - len(spread))
+    for _, prefix in zip(range(proxy_count), _proxy_prefixes(pair), strict=False):
         add(prefix, VirtualSubnet.PROXY, PROXY_INDEXES)
     has_ipv6 = of_version(6, (each.prefix for each in subnets if each.is_default))
     if pair.spreads_flows and has_ipv6 and not pair.name_servers:

@@ -48,6 +48,7 @@ from apps.wan.specs.firewall import FirewallSpecs
 from apps.wan.specs.held_peers import held_intervals_ms, probe_for_held
 from apps.wan.specs.internet import class_matches, internet_policy, needs_proxy, proxy_bypass
 from apps.wan.specs.lan import LanSpecs
+from apps.wan.specs.lasting_proxy import LastingProxies
 from apps.wan.specs.reservations import reservation_specs
 from apps.wan.specs.routing import RoutingSpecs
 from nfvportal.common.errors import InvalidInputError
@@ -117,6 +118,8 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     lans = LanSpecs({first.pk for first in firsts}, routing.networks, doubled)
     firewalls = FirewallSpecs({first.pk: pairs_at[first.pk] for first in firsts}, routing)
 
+    proxies = LastingProxies(pairs, routing.networks)
+
     def asked_pair(pair: SitePair, device: Device, first: Device) -> AskedPair:
         try:
             spec = routing.extended(_pair_spec(pair, first, counts), pair)
@@ -131,7 +134,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             reservations=reservation_specs(pair),
             released=tuple(row.pk for row in pair.reservations.all() if row.released_at),
         )
-        return AskedPair(pair.pk, pair.name, spec)
+        return AskedPair(pair.pk, pair.name, proxies.extended(spec, pair))
 
     def whole_spec(device: Device, first: Device) -> dict[str, Any] | None:
         asked = [asked_pair(pair, device, first) for pair in pairs_at[first.pk]]

@@ -8,7 +8,7 @@ from itertools import chain, filterfalse
 from django.db.models import Q
 
 from apps.wan.engine.internet_policy import MODES
-from apps.wan.engine.lan_values import is_proxy_subnet, parse_range
+from apps.wan.engine.lan_values import headquarters_prefix, is_proxy_subnet, parse_range
 from apps.wan.engine.site_prefixes import containing, is_default_route
 from apps.wan.engine.zones import rules_of
 from apps.wan.formats.lan_spec import (
@@ -106,6 +106,8 @@ class LanSpecs:
                 if spec.side == "a"
                 else filterfalse(is_default_route, pair.remote_prefixes)
             )
+            if networks and spec.side == "b":
+                own.append(headquarters_prefix(gateway_id))
             for each in self._forwards.get(pair.gateway_a_id, ()) if spec.side == "b" else ():
                 if (
                     each.via == HEADQUARTERS

@@ -33,7 +33,6 @@ from tests.system.walk.state import (
     HOSTS,
     HQ,
     HTTP,
-    SITES,
     STANDBY,
     TRANSLATED,
     WEB,
@@ -50,6 +49,8 @@ GUARDED = "b1"  # its agent runs as under systemd
 # How long traffic may differ from the model after "applied": the other gateway and the providers' probes follow.
 SETTLE_S = 30
 REPAIR_ALARM_S = 1200
+# The settings that end the open connections which they deny.
+TIGHTENING = ("rules", "b", "connects", "block", "attachment", *CHAINS)
 ELECTION_S = 3  # the gateways exchange their keys, and VRRP listens for 0.7 s
 
 
@@ -204,10 +205,8 @@ class Walk:
         if before.get(f"{flow.client[:2]}.internet") == "headquarters" and flow.port > 9000:
             sites.add("hq")
         names = {key[3:] for key in changed if key[:2] in sites or flow.destination == HQ}
-        if "hq" in sites and any(
-            address(before, f"{site}a") != address(self.state, f"{site}a") for site in sites & set(SITES)
-        ):
-            return True  # the proxy has another address
+        if len(step.get("set", ())) > 2:
+            return True  # the chains and networks of a large file change one after the other
         if names & {*SPARES, "standby"}:
             return True
         if "flush" in names:
@@ -233,9 +232,7 @@ class Walk:
             for flow in known
             if self.outcomes[flow].server and not self.may_end(flow, step, before, earlier)
         ]
-        is_tightened = any(
-            before[key] != self.state[key] for key in FIRST if key[3:] in ("rules", "b", "connects", "block")
-        )
+        is_tightened = any(before[key] != self.state[key] for key in FIRST if key[3:] in TIGHTENING)
         denied = [flow for flow in known if is_tightened and not self.outcomes[flow].server]
         self.counts["open connections"] += len(kept) + len(denied)
         errors = traffic.each(traffic.use, kept, 20)
@@ -359,8 +356,7 @@ class Walk:
         values = self.values_of(step)
         after = before | (FIRST if "home" in step else values)
         outcomes = Model(after).outcomes()
-        # The chains and networks of a large file change one after the other.
-        self.traffic.keep_only(() if "home" in step or len(values) > 2 else outcomes)
+        self.traffic.keep_only(() if "home" in step else outcomes)
         talking = [flow for flow in self.traffic.open if flow.port == HTTP]
         with self.traffic.meanwhile(talking, self.must_stay_denied(step, values, outcomes)) as leaks:
             try:

@@ -48,7 +48,7 @@ def test_a_branch_needs_only_a_lan_address_to_use_both_links(admin):
     (spare,) = lan.proxy_addresses
     links = {pair.subnets[index]: link for index, link in pair.home.items()}
     assert links == {"10.11.1.0/24": "shop-wan1", "10.11.20.0/24": "shop-wan1", f"{spare}/32": "shop-wan2"}
-    assert pair.proxy.addresses == ("10.11.1.1", spare)
+    assert pair.proxy.addresses == (spare, "10.11.1.1")
     assert pair.internet.falls_back
     assert pairs_of("hq-gw")["shop"].subnets == pair.subnets
     assert admin.get("/api/v1/wan/site-pairs/").json()["results"][0]["virtual_subnets"] == []
@@ -56,6 +56,27 @@ def test_a_branch_needs_only_a_lan_address_to_use_both_links(admin):
     assert [each["address"] for each in host_spec(host)["addresses"]] == ["10.11.1.10/24"]
     branch_add(admin, "depot", 12)
     assert lan_of("depot-gw").proxy_addresses not in ((), (spare,))
+
+
+@pytest.mark.slow
+def test_the_proxy_calls_between_addresses_that_a_renumbering_keeps(admin):
+    def ends():
+        proxy = pairs_of()["shop"].proxy
+        return proxy.addresses[0], proxy.peer
+
+    own = add(admin, "networks", gateway="hq-gw", name="lan", interface="lan0", address="10.20.0.1/24")
+    source, peer = ends()
+    assert lan_of().proxy_addresses == (source,)
+    assert lan_of("hq-gw").proxy_addresses == (peer,)
+    assert f"{peer}/32" in pairs_of()["shop"].remote_prefixes
+    assert pairs_of("hq-gw")["shop"].proxy.addresses == (peer, "10.20.0.1"), "a held branch calls the second"
+
+    change(admin, f"networks/{own['id']}", address="10.20.0.2/24")
+    change(admin, f"networks/{LanNetwork.objects.get(gateway=device()).pk}", address="10.11.2.1/24")
+    assert ends() == (source, peer)
+
+    Device.objects.filter(name="hq-gw").update(agent_version="0.12.0")
+    assert ends() == ("10.11.2.1", "10.20.0.2")
 
 
 def test_scripts_get_no_fallback_and_no_usage_records(admin):
@@ -70,7 +91,7 @@ def test_scripts_get_no_fallback_and_no_usage_records(admin):
     assert not SitePair.objects.get(name="old").internet_fallback
     assert "lan" not in gateway_spec(device("old-gw"))
     add(admin, "networks", gateway="old-gw", name="lan", interface="lan0", address="10.13.1.1/24")
-    assert list(pairs_of("old-gw")["old"].subnets.values()) == ["10.13.1.0/24"]
+    assert list(pairs_of("old-gw")["old"].subnets.values()) == ["10.13.1.0/24", "169.254.192.2/32"]
 
 
 def test_the_headquarters_trusted_networks_are_routed_from_its_branches(admin):

@@ -215,10 +215,9 @@ def _end_of(pair: PairSpec) -> End:
     assert proxy is not None
     key = hashlib.blake2s(pair.probe_key, person=b"tcpproxy").hexdigest()
     takes_at, port = (listens_at(pair.number), pair.probe_port), pair.probe_port
-    called, sources = (proxy.addresses[0], ()) if pair.side == "b" else (proxy.peer, proxy.addresses)
-    end = End(
-        pair.number, pair.side, key, takes_at, (called, port), proxy.peer_hosts + proxy.peer_hosts6, sources
-    )
+    called_at = proxy.addresses[0] if pair.side == "b" else proxy.peer, port
+    peer_hosts = proxy.peer_hosts + proxy.peer_hosts6
+    end = End(pair.number, pair.side, key, takes_at, called_at, peer_hosts, proxy.addresses)
     return end._replace(takes_ipv6_at=listens_at(pair.number, 6)) if proxy.hosts6 else end
 
 

@@ -81,7 +81,7 @@ class End(NamedTuple):
         takes_at: where the kernel hands us the hosts' connections.
         called_at: where the headquarters waits for the branch.
         peer_hosts: prefixes of the hosts for which the other gateway may speak.
-        sources: side ``a``: own addresses, of which the first one calls.
+        sources: own addresses. Side ``a`` calls from the first one, and side ``b`` waits at all.
         is_lost: whether the other gateway is gone. A change discards the idle connections to it.
         takes_ipv6_at: the address for IPv6 connections, with the port of ``takes_at``; empty if it takes none.
     """
@@ -100,6 +100,12 @@ class End(NamedTuple):
     def places(self) -> list[Address]:
         """Where it takes connections."""
         return [(address, self.takes_at[1]) for address in (self.takes_at[0], self.takes_ipv6_at) if address]
+
+    @property
+    def waits_at(self) -> list[Address]:
+        """Where it takes the calls of the branch."""
+        addresses = {self.called_at[0], *self.sources} if self.side == "b" else set()
+        return [(address, self.called_at[1]) for address in sorted(addresses)]
 
 
 class Order(TypedDict, total=False):
@@ -369,7 +375,7 @@ class Proxy:
 
     def reconcile(self, ends: set[End]) -> None:
         """Take connections for these ends, and no others; what is under way goes on."""
-        wanted: set[End | Address] = {*ends, *(end.called_at for end in ends if end.side == "b")}
+        wanted: set[End | Address] = {*ends, *(place for end in ends for place in end.waits_at)}
         for gone in self._tasks.keys() - wanted:
             self._tasks.pop(gone).cancel()
             if isinstance(gone, End):
@@ -396,7 +402,7 @@ class Proxy:
 
     def _fault_of(self, end: End) -> Fault | None:
         errors = self.carried.listen_errors
-        places = [*end.places, end.called_at] if end.side == "b" else end.places
+        places = [*end.places, *end.waits_at]
         if words := next(filter(None, map(errors.get, places)), ""):
             return Fault(words)
         return self._branches[end.number].fault if end.side == "a" else None

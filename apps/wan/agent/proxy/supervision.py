@@ -16,6 +16,7 @@ from typing import Final
 
 from apps.wan.agent.proxy.pinning import Start
 from apps.wan.agent.proxy.process import MAX_LINE_BYTES, End, Fault, Order, Report
+from apps.wan.engine.lan_values import is_proxy_subnet
 from nfvportal.agent.role import end_task
 from nfvportal.datapath.linux.detached import DetachedProcess, socket_address
 from nfvportal.datapath.plane.sources import child_environment
@@ -106,10 +107,16 @@ class ProxyProcesses:
         return [task for task in (self._keeper, *self._draining) if task and not task.done()]
 
     def _reset_moved(self, ends: Sequence[End]) -> None:
-        """Reset the connections to a former address of the headquarters, which would hang once that is gone."""
+        """Reset the connections to a former address of the headquarters, which would hang once that is gone.
+
+        A headquarters that gets an address for the proxy alone keeps its former one.
+        """
         last = self._last_ends
         if moved := [
-            end.number for end in ends if last.get(end.number, end).called_at[0] != end.called_at[0]
+            end.number
+            for end in ends
+            if last.get(end.number, end).called_at[0] != end.called_at[0]
+            and not is_proxy_subnet(f"{end.called_at[0]}/32")
         ]:
             self.reset({"lost": moved})
         last.update({end.number: end for end in ends})
