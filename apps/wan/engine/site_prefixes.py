@@ -32,6 +32,24 @@ def containing(prefix: str, networks: Iterable[str]) -> str:
     return next((network for network in networks if _bits(prefix).startswith(_bits(network))), "")
 
 
+def without(prefix: str, holes: Iterable[str]) -> list[str]:
+    """Return the fewest prefixes that cover a prefix, apart from the smaller ones among ``holes``.
+
+    >>> without("10.0.0.0/22", ["10.0.1.0/24", "10.0.0.0/8", "fd00::/64"])
+    ['10.0.0.0/24', '10.0.2.0/23']
+    """
+    whole = _bits(prefix)
+    inner = {bits for bits in map(_bits, holes) if bits.startswith(whole) and bits != whole}
+    halved = {bits[:end] for bits in inner for end in range(len(whole), len(bits))}
+
+    def remaining(bits: str) -> list[str]:
+        if bits in inner:
+            return []
+        return remaining(bits + "0") + remaining(bits + "1") if bits in halved else [_prefix(bits)]
+
+    return remaining(whole)
+
+
 def is_default_route(prefix: str) -> bool:
     """Whether a prefix stands for the Internet, and not for a site."""
     return len(_bits(prefix)) - 1 < MIN_LENGTH

@@ -9,7 +9,7 @@ from django.db.models import Q
 
 from apps.wan.engine.internet_policy import MODES
 from apps.wan.engine.lan_values import headquarters_prefix, is_proxy_subnet, parse_range
-from apps.wan.engine.site_prefixes import containing, is_default_route
+from apps.wan.engine.site_prefixes import containing, is_default_route, without
 from apps.wan.engine.zones import rules_of
 from apps.wan.formats.lan_spec import (
     HEADQUARTERS,
@@ -33,7 +33,7 @@ def counts_usage(settings: LanSettings | None, *, has_networks: bool) -> bool:
 
 
 def site_prefixes(names: Collection[str]) -> dict[str, tuple[str, ...]]:
-    """Return the networks of those of some sites that exist."""
+    """Return the networks of those of some sites that exist, without the branches that a remote prefix covers."""
     if not names:
         return {}
     found: dict[str, set[str]] = {
@@ -46,14 +46,30 @@ def site_prefixes(names: Collection[str]) -> dict[str, tuple[str, ...]]:
         found[name].add(prefix)
     remote = SitePair.objects.order_by().filter(gateway_b__site__name__in=names).distinct()
     learned = BgpNeighbour.objects.filter(gateway__site__name__in=names)
-    for name, prefixes in (
-        *remote.values_list("gateway_b__site__name", "remote_prefixes"),
-        *learned.values_list("gateway__site__name", "accepted"),
-    ):
+    branches = _branch_prefixes(names)
+    listed = {
+        (name, prefix)
+        for name, prefixes in remote.values_list("gateway_b__site__name", "remote_prefixes")
+        for prefix in filterfalse(is_default_route, prefixes)
+    }
+    for name, prefix in listed:
+        found[name].update(without(prefix, branches[name]))
+    for name, prefixes in learned.values_list("gateway__site__name", "accepted"):
         found[name].update(prefix for prefix in prefixes if not is_default_route(prefix))
     for row in LanNetwork.objects.filter(gateway__site__name__in=names).select_related("gateway__site"):
         found[row.gateway.site.name].update(row.prefixes)
     return {name: tuple(sorted(prefixes)) for name, prefixes in found.items()}
+
+
+def _branch_prefixes(names: Collection[str]) -> defaultdict[str, list[str]]:
+    """Return the virtual subnets and learned prefixes of the branches of each of some sites."""
+    found: defaultdict[str, list[str]] = defaultdict(list)
+    pairs = SitePair.objects.order_by().filter(gateway_b__site__name__in=names)
+    for name, prefix, learned in pairs.values_list(
+        "gateway_b__site__name", "subnets__prefix", "gateway_a__bgp_neighbours__accepted"
+    ):
+        found[name] += filter(None, (prefix, *(learned or ())))
+    return found
 
 
 class LanSpecs:

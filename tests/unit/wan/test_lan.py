@@ -8,10 +8,12 @@ import pytest
 from django.db.models import F
 
 from apps.wan.agent.diagnostics import firewall_checks, part
+from apps.wan.engine.site_prefixes import containing
 from apps.wan.models import SitePair, Standby, VirtualSubnet, WanLink
 from apps.wan.models.lan import LanNetwork, LanReport, UsageHour
 from apps.wan.specs.gateway import gateway_spec
 from apps.wan.specs.hosts import host_spec
+from apps.wan.specs.lan import site_prefixes
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.config.services import config_export
 from nfvportal.portal.inventory.desired_states import devices_reconcile
@@ -77,6 +79,14 @@ def test_the_proxy_calls_between_addresses_that_a_renumbering_keeps(admin):
 
     Device.objects.filter(name="hq-gw").update(agent_version="0.12.0")
     assert ends() == ("10.11.2.1", "10.20.0.2")
+
+
+def test_a_headquarters_is_not_the_branches_that_its_remote_prefix_covers(admin):
+    SitePair.objects.update(remote_prefixes=["10.0.0.0/8"])
+    prefixes = site_prefixes(["hq"])["hq"]
+    assert containing("10.20.0.7", prefixes)
+    assert containing("10.11.2.7", prefixes)
+    assert not containing("10.11.1.7", prefixes)
 
 
 def test_scripts_get_no_fallback_and_no_usage_records(admin):
