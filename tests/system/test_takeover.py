@@ -162,6 +162,13 @@ def check_a_standby_without_its_chain_blocks_only_the_inspected_networks(bed, op
 
 
 def check_a_session_survives_the_loss_of_all_uplinks_and_of_the_agent(bed, operator):
+    operator.wait(lambda: "not authenticated" not in text_of(operator, PAGE), "the gateways have a tunnel")
+    wait_until(
+        lambda: all(
+            re.search(r"169\.254\.191\.\d:3780", run(*inside(name, "ss", "-Huln"))) for name in GATEWAYS
+        ),
+        "conntrackd listens only in the tunnel",
+    )
     operator.wait(lambda: "synchronised" in text_of(operator, PAGE), "conntrackd works")
     with nothing_denied_passes(), session(GUEST, SHOP.internet, WEB) as ends:
         exchange(*ends)

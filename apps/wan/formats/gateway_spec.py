@@ -44,6 +44,8 @@ MAX_AS: Final = 2**32 - 2
 # The middle line of a PEM file.
 STANDBY_KEY: Final = re.compile("[A-Za-z0-9+/]{59}=|")
 SYNC_PORT: Final = 3780
+# The tunnel between the two gateways of a site.
+STANDBY_INTERFACE, STANDBY_PORT = "nfvstandby", 3781
 # The key of the telemetry lease on a gateway's own site. That of a site pair is its name.
 SITE_LEASE: Final = "/site"
 UNNUMBERED: Final = 0
@@ -85,6 +87,7 @@ class StandbySpec:
         hold_down_s: after a takeover or a start, the active gateway claims the best health for so long.
         preempt_s: for so long a standby must be in better health.
         agent_timeout_s: after so long without an agent, a gateway loses that part of its priority.
+        peer_has_tunnel: the other one has reported a working tunnel to this one, so only what comes through it counts.
     """
 
     number: Annotated[int, whole(1, 255)]
@@ -95,6 +98,7 @@ class StandbySpec:
     hold_down_s: Annotated[int, whole(*STANDBY_TIMES_S), OMIT] = STANDBY_HOLD_DOWN_S
     preempt_s: Annotated[int, whole(*STANDBY_TIMES_S), OMIT] = STANDBY_PREEMPT_S
     agent_timeout_s: Annotated[int, whole(*STANDBY_TIMES_S), OMIT] = STANDBY_AGENT_TIMEOUT_S
+    peer_has_tunnel: Annotated[bool, flag_of, OMIT] = False
 
     def to_json(self) -> dict[str, Any]:
         """Return it as JSON values."""

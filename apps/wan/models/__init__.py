@@ -275,6 +275,11 @@ class Standby(models.Model):
         """Return what one of the two last said; empty: nothing yet."""
         return dict(self.told.get(str(device.pk), {})) if device else {}
 
+    def has_tunnel_to(self, device: Device) -> bool:
+        """Whether the other of the two has reported a working tunnel to this one."""
+        other = self.word_of(self.device if device == self.gateway else self.gateway)
+        return "tunnel_to" in other and other["tunnel_to"] == self.word_of(device).get("public_key")
+
     @property
     def vrrp_id(self) -> int:
         """The VRRP router ID. Unless one is configured it is high: other routers mostly use low ones."""

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from apps.wan.engine.internet_policy import MODES
-from apps.wan.formats.gateway_spec import SYNC_PORT
+from apps.wan.formats.gateway_spec import STANDBY_PORT, SYNC_PORT
 from apps.wan.models import Standby
 from apps.wan.specs.gateway import pairs_of_device
 from apps.wan.specs.internet import needs_proxy
@@ -41,11 +41,15 @@ class Machine:
 
 @dataclass(frozen=True, slots=True)
 class Takeover:
-    """``ended``: the connections that it would end. ``is_synchronised``: whether translated ones would survive."""
+    """``ended``: the connections that it would end. ``is_synchronised``: whether translated ones would survive.
+
+    ``exposure``: why other hosts could take part in the election; empty if they cannot, or there is no standby.
+    """
 
     machines: list[Machine]
     ended: list[str]
     is_synchronised: bool = False
+    exposure: str = ""
 
 
 def takeover_of(standby: Standby) -> Takeover:
@@ -64,7 +68,16 @@ def takeover_of(standby: Standby) -> Takeover:
     if any(map(needs_proxy, pairs)):
         ended.append("Connections through the TCP proxy")
     machines = [_machine(standby, each, found.problem if each == found.idle else "") for each in both]
-    return Takeover(machines, ended, not obstacle)
+    return Takeover(machines, ended, not obstacle, _exposure(standby, both))
+
+
+def _exposure(standby: Standby, both: tuple[Device, Device]) -> str:
+    if all(map(standby.has_tunnel_to, both)):
+        return ""
+    return (
+        "VRRP and conntrackd are unprotected until both gateways have a tunnel to each other. "
+        f"It needs current agents, wireguard-tools, and UDP port {STANDBY_PORT} between them."
+    )
 
 
 def _machine(standby: Standby, device: Device, problem: str) -> Machine:

@@ -9,7 +9,7 @@ from django.db import transaction
 from django.db.models import Q
 
 from apps.wan.engine.addresses import parse_shared
-from apps.wan.formats.gateway_spec import STANDBY_KEY
+from apps.wan.formats.gateway_spec import STANDBY_KEY, STANDBY_PORT
 from apps.wan.models import SitePair, Standby
 from apps.wan.selectors.takeover import SYNC_STATES, UPLINK_STATES
 from apps.wan.services.announcements import announce_pairs
@@ -170,13 +170,16 @@ def turn_take(*, event: Event) -> None:
         # An agent that starts has not read its key yet.
         word["public_key"] = word["public_key"] or known.get("public_key", "")
         word |= {name: told[name] for name, states in _HEALTH.items() if told.get(name) in states}
+        keys = [each["public_key"] for each in standby.told.values() if each.get("public_key")]
+        if told.get("tunnel_to") in keys:
+            word["tunnel_to"] = told["tunnel_to"]
         if address := _ipv4(told.get("address")) or known.get("address"):
             word["address"] = address
         former = standby.at_work
         standby.told[str(event.device_id)] = word
         standby.save(update_fields=["told"])
         _election_record(standby)
-        if any(word.get(name) != known.get(name) for name in ("public_key", "address")):
+        if any(word.get(name) != known.get(name) for name in ("public_key", "address", "tunnel_to")):
             devices_mark([standby.gateway_id, standby.device_id])
         if (now := standby.at_work) != former:
             event_publish(
@@ -204,7 +207,8 @@ def standbys_compare() -> None:
             continue
         words = (
             f"{gateway} and {standby.device} both hold the site's addresses. Allow VRRP (IP protocol 112, "
-            f"to 224.0.0.18) between them on {standby.addresses[0].partition('=')[0]}, or shut one down."
+            f"to 224.0.0.18) and UDP port {STANDBY_PORT} between them on "
+            f"{standby.addresses[0].partition('=')[0]}, or shut one down."
         )
         alarm_report(
             kind=BOTH_ACTIVE, key=key, subject=gateway.name, words=words, data={"gateway": gateway.name},

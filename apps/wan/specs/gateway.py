@@ -172,6 +172,7 @@ def _standby_spec(standby: Standby, device: Device) -> StandbySpec:
         hold_down_s=int(portal_settings.STANDBY_HOLD_DOWN_S),
         preempt_s=int(portal_settings.STANDBY_PREEMPT_S),
         agent_timeout_s=int(portal_settings.STANDBY_AGENT_TIMEOUT_S),
+        peer_has_tunnel=standby.has_tunnel_to(device),
     )
 
 

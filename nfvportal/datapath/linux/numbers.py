@@ -66,6 +66,7 @@ ATTACHMENT_MARK: Final = _one("Attachment points", "mark", 0x4E430001)
 INTERNET_MARKS: Final = _marked_tables("Internet access", 0x4E430002, (1 << 16) - 2)
 SEGMENT_MARK: Final = _one("Attachment points: segments of offloaded UDP", "mark", 0x4E440000)
 PROXY_MARK: Final = _marked_tables("TCP proxy", 0x4E440001, 1)[0]
+VRRP_MARK: Final = _one("Standby: advertisements from the tunnel", "mark", 0x4E440002)
 DIVERSION_MARKS: Final = _block(
     "Attachment points: inbound packets, until they are diverted", "mark", 0x4E440100, 256
 )
@@ -116,6 +117,7 @@ FORWARDER_INGRESS: Final = _hook("Attachment points: the forwarder's own interfa
 DIVERSION_CHECK: Final = _hook(
     "Attachment points: drop packets that missed the classifier", "prerouting", -500
 )
+VRRP_PREROUTING: Final = _hook("Standby: accept VRRP only from the other gateway", "prerouting", -305)
 FAILOVER_TEST: Final = _hook("Failover tests", "prerouting", -301)
 DEDUPLICATION: Final = _hook("Packet duplication: drop the second copy", "prerouting", -300)
 BLOCK_FROM_LAN: Final = _hook("Attachment points: block networks without their chain", "prerouting", -160)
@@ -157,6 +159,7 @@ SUBFLOW_LOG: Final = _hook("Subflow reports", "forward", 110)
 USAGE_FORWARD: Final = _hook("Usage", "forward", 120)
 
 PROXY_HANDSHAKES: Final = _hook("TCP proxy: delay handshakes", "output", -310, "route")
+VRRP_OUTPUT: Final = _hook("Standby: copy VRRP into the tunnel", "output", -305)
 REPLY_STEERING: Final = _hook("Internet access: the gateway's own replies", "output", -151, "route")
 RESERVATION_PROBES: Final = _hook("Reservations: replies to probes", "output", -150)
 ZONES_OUTPUT: Final = _hook("Zones", "output", -13)

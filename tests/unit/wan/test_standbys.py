@@ -78,6 +78,21 @@ def test_both_get_the_same_pairs_and_each_other_s_key(standby: Standby) -> None:
     assert ("wan-lte", "192.0.2.9/30") in first.addresses
 
 
+def test_a_gateway_insists_on_the_tunnel_only_while_the_other_reports_one_to_it(standby: Standby) -> None:
+    def insisting() -> list[str]:
+        return [name for name in KEYS if parse_settings(spec_of(name)).standby.peer_has_tunnel]
+
+    tell("gw-a", True)
+    tell("gw-a2", False)
+    tell("gw-a", True, tunnel_to=KEYS["gw-a2"])
+    assert insisting() == ["gw-a2"]
+    assert "unprotected" in takeover_of(Standby.objects.get()).exposure
+    tell("gw-a2", False, tunnel_to=KEYS["gw-a"])
+    assert (insisting(), takeover_of(Standby.objects.get()).exposure) == (list(KEYS), "")
+    tell("gw-a2", False)  # its agent was rolled back
+    assert insisting() == ["gw-a2"]
+
+
 def test_all_gateways_at_once_get_what_each_gets_alone(standby: Standby) -> None:
     headquarters = SitePair.objects.get().gateway_b
     standby_add(standby=Standby(gateway=headquarters, addresses=site_addresses(headquarters)), actor="ada")

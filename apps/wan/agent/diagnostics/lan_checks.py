@@ -16,7 +16,7 @@ from apps.wan.engine.diagnosis import Result
 from apps.wan.engine.firewall import Packets, Table, Value, range_of, verdicts_of
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import TRUSTED
-from apps.wan.formats.gateway_spec import GatewaySettings
+from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT, GatewaySettings
 from apps.wan.formats.lan_spec import PROTOCOLS, PROVIDERS, LanSpec
 
 # A finding has a limited length. Once these are run, it lists the next ones.
@@ -69,6 +69,10 @@ def _services(settings: GatewaySettings) -> Iterator[_Need]:
         spellings: list[Value] = ["vrrp", "112", (112, 112)]
         variants: list[Packets] = [{"iif": [interface], "protocol": [each]} for each in spellings]
         yield _Need("VRRP", variants, [_arriving(interface, "meta l4proto 112", "-p 112")])
+        for name, port in ((interface, STANDBY_PORT), (STANDBY_INTERFACE, SYNC_PORT)):
+            match = _arriving(name, f"udp dport {port}", f"-p udp --dport {port}")
+            packets: Packets = {"iif": [name], "protocol": ["udp"], "dport": [(port, port)]}
+            yield _Need("the tunnel to the other gateway", [packets], [match])
 
 
 def _routed(lan: LanSpec, uplinks: Collection[str]) -> Iterator[_Need]:

@@ -6,12 +6,14 @@ traffic, and their end must not delete the live entries. So the active one also 
 
 import contextlib
 import re
+import socket
 import time
 from math import inf
 from pathlib import Path
 from typing import Final
 
-from apps.wan.formats.gateway_spec import SYNC_PORT, StandbySpec
+from apps.wan.agent.standby.tunnel import Ends
+from apps.wan.formats.gateway_spec import SYNC_PORT
 from nfvportal.datapath.linux.commands import has_program, run_program
 from nfvportal.datapath.linux.daemons import Daemon
 from nfvportal.datapath.linux.nftables import NftTable, chain
@@ -26,7 +28,9 @@ SILENCE_S: Final = 12.0
 # A gateway that becomes active again must accept sequence numbers that have moved on without it.
 LIBERAL: Final = "net/netfilter/nf_conntrack_tcp_be_liberal"
 _EVERYTHING: Final = ("0.0.0.0/1", "128.0.0.0/1", "::/1", "8000::/1")
+# The index restarts it when its interface is created again.
 _SETTINGS: Final = """\
+# Interface {index}
 Sync {{
   Mode NOTRACK {{
     DisableInternalCache yes
@@ -74,24 +78,26 @@ class ConnectionSync:
         self._sent_s = self._heard_s = -inf
         self._received_count = 0
 
-    def reconcile(self, spec: StandbySpec, own: str, *, is_active: bool) -> str:
-        """Run conntrackd on this gateway's own address; return ``missing``, ``waiting`` or ``working``."""
+    def reconcile(self, lan: Ends, tunnel: Ends | None, *, is_active: bool) -> str:
+        """Run conntrackd in the tunnel, else on the LAN; return ``missing``, ``waiting`` or ``working``."""
         if not has_program("conntrackd"):
             return "missing"
-        if not (own and spec.peer_address):
+        interface, own, peer = tunnel or lan
+        if not (own and peer):
             self.stop()
             return "waiting"
         ensure_sysctl(LIBERAL, "1")
-        interface, to_us = spec.addresses[0][0], f"ip daddr {own} udp dport {SYNC_PORT}"
-        rules = f'{to_us} iifname "{interface}" ip saddr {spec.peer_address} accept', f"{to_us} drop"
+        to_us = f"ip daddr {own} udp dport {SYNC_PORT}"
+        rules = f'{to_us} iifname "{interface}" ip saddr {peer} accept', f"{to_us} drop"
         self._table.ensure(f"table ip {TABLE} {{\n{chain('input', SYNC_INPUT, *rules)}\n}}\n")
-        ignored = ("127.0.0.0/8", "::1", own) if is_active else _EVERYTHING
+        ignored = ("127.0.0.0/8", "::1", *sorted({own, lan.own} - {""})) if is_active else _EVERYTHING
         settings = _SETTINGS.format(
             resync="no" if is_active else "yes",
             own=own,
-            peer=spec.peer_address,
+            peer=peer,
             port=SYNC_PORT,
             interface=interface,
+            index=socket.if_nametoindex(interface),
             state_dir=self._state_dir,
             folder=self._folder,
             ignored="\n      ".join(f"IPv{6 if ':' in each else 4}_address {each}" for each in ignored),

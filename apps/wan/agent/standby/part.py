@@ -10,6 +10,7 @@ from typing import Final
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.standby.connection_sync import ConnectionSync
 from apps.wan.agent.standby.health import Uplink, UplinkHealth, uplinks_of
+from apps.wan.agent.standby.tunnel import Ends
 from apps.wan.agent.standby.vrrp import Vrrp
 from apps.wan.agent.standby.watchdog import Watchdog
 from apps.wan.engine.pair_verdict import WORKING
@@ -91,6 +92,7 @@ class StandbyPart(Part):
             "address": self.vrrp.address,
             "uplinks": self._health,
             "sync": self.sync_state,
+            "tunnel_to": self.vrrp.tunnel.peer_key,
         }
         return {"twin": own} if self.state.settings.standby else {}
 
@@ -125,8 +127,9 @@ class ConnectionSyncPart(Part):
         state, standby, found = self.state, self._standby, "waiting"
         try:
             if (spec := state.settings.standby) and state.shared_uplinks:
+                lan = Ends(spec.addresses[0][0], standby.vrrp.address, spec.peer_address)
                 found = await asyncio.to_thread(
-                    self._sync.reconcile, spec, standby.vrrp.address, is_active=state.is_active
+                    self._sync.reconcile, lan, standby.vrrp.tunnel.ends, is_active=state.is_active
                 )
             else:
                 if standby.sync_state != "off":

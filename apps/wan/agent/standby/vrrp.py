@@ -17,6 +17,8 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import Final
 
+from apps.wan.agent.standby.advertisement_rules import ADVERTISE_S
+from apps.wan.agent.standby.tunnel import StandbyTunnel
 from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.formats.gateway_spec import StandbySpec
 from apps.wan.formats.pair_spec import PairSpec
@@ -31,8 +33,6 @@ from nfvportal.datapath.linux.uplinks import held_addresses
 COMMAND: Final = "keepalived --vrrp --use-file={}.conf --pid={}.pid --vrrp_pid={}-vrrp.pid"
 # With all scores it stays below 100, the lowest of older agents, which therefore never lose to a newer one.
 BASE_PRIORITY: Final = 10
-# The other one takes over after 3.6 times as long.
-ADVERTISE_S: Final = 0.2
 # Else the kernel would remove an interface's own address together with the site's.
 PROMOTE: Final = "net/ipv4/conf/all/promote_secondaries"
 TRACKED: Final = "  track_script {\n    agent\n  }\n  track_file {\n    uplinks weight 1\n  }\n"
@@ -73,12 +73,14 @@ class Vrrp:
         is_active: whether this gateway shall do the site's work; always where it is the only one.
         public_key: for the other one; empty until this one is ready for it.
         key_path: of the private key that tunnels shall have.
+        tunnel: to the other gateway.
     """
 
     def __init__(self, state_dir: Path) -> None:
         self.address = self.tracking = ""
         self.is_active, self.public_key = True, ""
         self.key_path = self._alone_path = state_dir / "wireguard.key"
+        self.tunnel = StandbyTunnel(state_dir)
         self._folder = state_dir
         self._daemon = Daemon("keepalived", state_dir, COMMAND, can_reload=True, is_urgent=True)
 
@@ -108,6 +110,9 @@ class Vrrp:
             _restore_addresses(spec, held, before)
         elif not self.is_active and before:
             _release_addresses(spec, held)
+        # Before keepalived starts, even if it does with its former settings.
+        own = _own_addresses(spec.addresses[0], held - set(spec.addresses))
+        self.tunnel.reconcile(spec, self.key_path, own[0] if own else "", is_active=self.is_active)
         try:
             _check_programs(pairs, needs_dnsmasq)
             source = _source(spec, held - set(spec.addresses))
@@ -128,6 +133,7 @@ class Vrrp:
         self.is_active, self.public_key, self.key_path = True, "", self._alone_path
         settings = self._daemon.settings
         self._daemon.reconcile("")
+        self.tunnel.remove()
         if settings.startswith(ALONE):
             lines = [f"address replace {place}" for place in re.findall(r"\S+ dev \S+", settings)]
             run_program("ip", "-force", "-batch", "-", text="\n".join(lines))
@@ -199,14 +205,17 @@ def _source(spec: StandbySpec, own: Collection[tuple[str, str]]) -> str:
     Raises:
         InvalidInputError: an interface would be left without an address, and lose its routes.
     """
-    sources = []
     for interface, shared in spec.addresses:
-        found = of_version(version_of(shared), sorted(address for name, address in own if name == interface))
-        if not found and version_of(shared) == 4:
+        if version_of(shared) == 4 and not _own_addresses((interface, shared), own):
             words = f"needs its own address on {interface}, in addition to the shared {shared}"
             raise InvalidInputError("standby", words)
-        sources += found
-    return str(ip_interface(sources[0]).ip)
+    return _own_addresses(spec.addresses[0], own)[0]
+
+
+def _own_addresses(shared: tuple[str, str], own: Collection[tuple[str, str]]) -> list[str]:
+    """Return this gateway's own addresses on the interface of a shared one, of the same IP version."""
+    found = of_version(version_of(shared[1]), sorted(address for name, address in own if name == shared[0]))
+    return [str(ip_interface(address).ip) for address in found]
 
 
 def _settings(spec: StandbySpec, source: str, tracking: str) -> str:

@@ -15,10 +15,10 @@ from ipaddress import ip_interface
 from pathlib import Path
 from typing import Final
 
+from apps.wan.agent.shared import wireguard
 from apps.wan.agent.shared.part import TunnelFacts
-from apps.wan.agent.tunnels import wireguard
+from apps.wan.agent.shared.wireguard import Peer, Settings
 from apps.wan.agent.tunnels.routes import TunnelPath, TunnelRoutes
-from apps.wan.agent.tunnels.wireguard import Peer, Settings
 from apps.wan.engine.addresses import version_of
 from apps.wan.engine.tunnel_retries import TunnelRetries
 from apps.wan.formats.pair_spec import TUNNEL_NAME, GatewayLink, Tunnel

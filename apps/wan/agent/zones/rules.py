@@ -23,7 +23,7 @@ from apps.wan.engine.zones import (
     Endpoint,
     ZoneRule,
 )
-from apps.wan.formats.gateway_spec import SYNC_PORT
+from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
 from apps.wan.formats.lan_spec import NO_LAN, PROTOCOLS, LanSpec, is_mac
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.common.inputs.services import Service
@@ -258,7 +258,8 @@ class _Table:
         yield "iifname != @networks udp sport @tunnel_ports ct state established accept"
         yield f"{self._ip} saddr @neighbours tcp dport 179 accept"
         if self._site.peer and self._version == 4:
-            yield f"ip saddr {self._site.peer} udp dport {SYNC_PORT} accept"
+            yield f"ip saddr {self._site.peer} udp dport {{ {SYNC_PORT}, {STANDBY_PORT} }} accept"
+            yield f'iifname "{STANDBY_INTERFACE}" accept'
         for at, rule in enumerate(self._lan.rules, 1):
             if rule.destination.kind == "gateway":
                 yield from self._rule(at, rule, _SENDER, _RECEIVER)

@@ -8,7 +8,7 @@ from apps.wan.agent.zones.rules import Site
 from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED, TRUSTED, Endpoint, ZoneRule
-from apps.wan.formats.gateway_spec import SYNC_PORT
+from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
 from apps.wan.formats.lan_spec import PROTOCOLS, Forward
 from nfvportal.common.inputs.services import Service
 
@@ -93,7 +93,8 @@ class Policy:
             return True
         if protocol == "udp":
             is_tunnel = not self._is_restricted(client) and any(port == each.port for each in self._tunnels)
-            return is_tunnel or port in _DHCP_PORTS or (client.address, port) == (self._site.peer, SYNC_PORT)
+            is_standby = client.address == self._site.peer or client.interface == STANDBY_INTERFACE
+            return is_tunnel or port in _DHCP_PORTS or (is_standby and port in (SYNC_PORT, STANDBY_PORT))
         return protocol in ("ip:2", "ip:112") or (port == 179 and client.address in self._site.neighbours)
 
     def _is_restricted(self, end: End) -> bool:

@@ -206,7 +206,7 @@ def test_a_firewall_that_drops_what_the_lan_needs_is_named_with_its_fix(script):
         shell(script)
         found = lan_results()
         assert [each.message.partition(" drops ")[2] for each in found] == [
-            "DHCP, DNS, VRRP.",
+            "DHCP, DNS, VRRP, the tunnel to the other gateway.",
             "connections between LAN networks, port forwards.",
         ]
         assert not any(connects(host, each, timeout_s=0.1) for each in (camera, resolver))

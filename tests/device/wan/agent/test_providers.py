@@ -15,7 +15,7 @@ import pytest
 
 from apps.wan.agent.links.carried_data import CarriedData, counted_bytes
 from apps.wan.agent.links.replayer import Replayer
-from apps.wan.agent.tunnels import wireguard
+from apps.wan.agent.shared import wireguard
 from apps.wan.agent.tunnels.interfaces import Tunnels
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.pair_spec import GatewayLink, Tunnel

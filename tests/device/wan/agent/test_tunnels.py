@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.tunnels import wireguard
+from apps.wan.agent.shared import wireguard
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux import daemons, detached
 from nfvportal.datapath.linux.commands import CommandTimeoutError

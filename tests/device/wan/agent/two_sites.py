@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.tunnels import wireguard
+from apps.wan.agent.shared import wireguard
 from nfvportal.datapath.linux.syscalls import inside_network
 from tests.device.wan.agent.tunnel_bed import NAT, Kept, elsewhere, inside, spec_of
 from tests.support.waiting import wait_until

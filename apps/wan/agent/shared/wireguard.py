@@ -2,6 +2,7 @@
 
 import logging
 import os
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -70,14 +71,26 @@ def public_key(key_path: Path) -> str:
 
 def read_all() -> dict[str, Settings]:
     """Return the settings of all interfaces, with one command."""
+    return _parse(_dump("all"))
+
+
+def read(name: str) -> Settings:
+    """Return the settings of one interface."""
+    return _parse(f"{name}\t{line}" for line in _dump(name)).get(name, Settings())
+
+
+def _dump(name: str) -> list[str]:
     try:
-        dump = _wg("show", "all", "dump")
+        return _wg("show", name, "dump").splitlines()
     except OSError:
         raise OSError(
             "wg show failed"
         ) from None  # the original error may quote the output, with private keys
+
+
+def _parse(lines: Iterable[str]) -> dict[str, Settings]:
     found = {}
-    for line in dump.splitlines():
+    for line in lines:
         match ["" if value in ("(none)", "off") else value for value in line.split("\t")]:
             case [name, _, key, port, mark]:
                 found[name] = Settings(key, int(port), int(mark or "0", 16))
