@@ -11,10 +11,11 @@ from typing import Any, Final, Protocol
 
 from apps.wan.agent.reservations.probes import TICK_S, ReservationProbes
 from apps.wan.agent.reservations.routes import ReservationRoutes
-from apps.wan.agent.reservations.rules import TABLE, rules_text
+from apps.wan.agent.reservations.rules import TABLE, guard_text, rules_text
 from apps.wan.agent.shared.marks import mark_of
 from apps.wan.agent.shared.part import GatewayState, LinkHealth, Part
 from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.nftables import NftTable
@@ -48,9 +49,9 @@ class ReservationsPart(Part):
         super().__init__(context, state)
         self._routes, self._queues, self._sample = ReservationRoutes(), queues, context.sample
         state.grants, state.set_health = lambda: self._routes.grants, self._set_health
-        self._table = NftTable(TABLE)
+        self._table, self._guard = NftTable(TABLE), Guard(context.state_dir, "reservations")
         self._pairs: Sequence[PairSpec] = ()
-        self._rules = self._problem = ""
+        self._rules = self._guard_rules = self._problem = ""
         self._is_removed = False
         self._confirmed: list[tuple[PairSpec, str]] = []
         self._task: asyncio.Task[None] | None = None
@@ -85,14 +86,18 @@ class ReservationsPart(Part):
     def _steer(self, pairs: Sequence[PairSpec]) -> None:
         if pairs != self._pairs:
             self._pairs, self._rules = pairs, rules_text(pairs)
+            self._guard_rules = guard_text(pairs, self._guard.table)
         if self._is_removed and not self._rules:
             return
         self._is_removed = False
         try:
+            if not self._guard_rules:
+                self._guard.ensure("")
             if not self._rules:
                 self._table.ensure("")
             self._routes.ensure(pairs)
             self._table.ensure(self._rules)
+            self._guard.ensure(self._guard_rules)
         except (OSError, InvalidInputError) as error:
             self._problem = " ".join(f"cannot steer the traffic: {error}".split())
             raise

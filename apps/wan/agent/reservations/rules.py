@@ -12,6 +12,7 @@ from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.datapath.linux.icmp import HAS_MAGIC
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, quoted
 from nfvportal.datapath.linux.numbers import (
+    GUARD_RESERVATIONS,
     RESERVATION_AFTER_NAT,
     RESERVATION_MARKING,
     RESERVATION_PROBES,
@@ -32,6 +33,16 @@ def rules_text(pairs: Collection[PairSpec]) -> str:
         if own:
             lines += [f"table {FAMILIES[version]} {TABLE} {{", *_marking(own, version)]
             lines += [*_queueing(pairs, version), *(_probe_replies(own) if version == 4 else ()), "}"]
+    return "\n".join(lines)
+
+
+def guard_text(pairs: Collection[PairSpec], table: str) -> str:
+    """Return the guard's tables: without its mark, traffic that requires encryption takes no other link."""
+    lines = []
+    for version, family in FAMILIES.items():
+        if drops := [rule for pair in pairs for rule in _unencrypted(pair, version)]:
+            forward = chain("forward", GUARD_RESERVATIONS, f"{IS_RESERVED} accept", *drops)
+            lines += [f"table {family} {table} {{", forward, *_reassembly(pairs), "}"]
     return "\n".join(lines)
 
 
@@ -57,8 +68,29 @@ def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
     if branches:
         jumps.append(f"{family} daddr vmap {_set(map(' : '.join, branches.items()))}")
         if version == 4 and any(pair.side == "b" and pair.internet for pair in pairs):
-            yield chain("translated", RESERVATION_AFTER_NAT, f"meta mark 0 ct status snat {jumps[-1]}")
+            yield chain("translated", RESERVATION_AFTER_NAT, f"meta mark 0 ct status snat,dnat {jumps[-1]}")
     yield chain("arrive", RESERVATION_MARKING, f"meta mark {HAIRPIN_MARK:#x} accept", *jumps)
+    yield from _reassembly(pairs)
+
+
+def _unencrypted(pair: PairSpec, version: int) -> Iterator[str]:
+    family, own = FAMILIES[version], branch_prefixes(pair, version)
+    remote = _collapsed(pair.remote_prefixes, version)
+    if not own or (pair.side == "a" and not remote):
+        return
+    ends = (
+        f"{family} saddr {_set(own)} {family} daddr {_set(remote)}"
+        if pair.side == "a"
+        else f"{family} daddr {_set(own)}"
+    )
+    for each in pair.reservations:
+        others = [link.interface for link in pair.links if link.name not in each.links]
+        if each.requires_encryption and others:
+            for conditions in reservation_matches(each, pair.side, version):
+                yield f"oifname {quoted(others)} {ends} {conditions} {_DROP}"
+
+
+def _reassembly(pairs: Iterable[PairSpec]) -> Iterator[str]:
     encrypted = (each for pair in pairs for each in pair.reservations if each.requires_encryption)
     if any(match.has_ports and match.protocol != "tcp" for each in encrypted for match in each.matches):
         # Later fragments have no ports. Any use of conntrack makes the kernel reassemble them first.

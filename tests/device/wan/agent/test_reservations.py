@@ -13,10 +13,12 @@ import pytest
 from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.replay_ring import ReplayRing
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
 from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.device.wan.agent import two_sites
 from tests.device.wan.agent.host_firewall import run
 from tests.device.wan.agent.reserved_load import reservation
+from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 from tests.unit.wan.agent.specs import CLASSES, DUAL, PROXY, Context, add_lan, add_wan_wires
 
@@ -98,6 +100,28 @@ def test_reserved_traffic_never_reaches_another_link(tmp_path):
             assert forwarded(5060) == {"wan2"}
 
     with_gateway(tmp_path, body)
+
+
+@in_namespace
+@pytest.mark.parametrize("side", "ab")
+def test_traffic_that_requires_encryption_takes_no_other_link_after_a_firewall_reload(tmp_path, side):
+    ends = ("10.1.1.10", "10.2.0.10")[:: 1 if side == "a" else -1]
+    pinned = PINNED | {"matches": [{"protocol": "udp"}]}
+
+    async def body(gateway, _):
+        if side == "b":
+            ip("-4 address flush dev lan0")
+            ip("address add 10.2.0.1/24 dev lan0")
+        await gateway.apply(SPEC | {"side": side, "reservations": [pinned]})
+        assert (forwarded(5060, ends=ends), forwarded(80, socket.IPPROTO_TCP, ends)) == ({"wan2"}, {"wan1"})
+        run("nft", "flush", "ruleset")  # the agent cannot repair it before this task waits
+        assert (forwarded(5060, ends=ends), forwarded(80, socket.IPPROTO_TCP, ends)) == (set(), {"wan1"})
+
+    netfilter = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+    with running_systemd(tmp_path / "service", netfilter) as systemd:
+        folder = systemd.service.state_dir / "wan.gateway"
+        folder.mkdir()
+        with_gateway(folder, body)
 
 
 @in_namespace
