@@ -41,7 +41,7 @@ IFLA_OPERSTATE, IFLA_IFALIAS, IFLA_INFO_KIND, IFLA_INFO_SLAVE_KIND = 16, 20, 1, 
 IF_OPER_UP = b"\x06"
 
 IFLA_STATS_LINK_64 = 1
-TCA_KIND, TCA_OPTIONS, TCA_STATS2, TCA_STATS_BASIC, TCA_STATS_QUEUE, TCA_STATS_APP = 1, 2, 7, 1, 3, 4
+TCA_KIND, TCA_OPTIONS = 1, 2
 RTM_NEWSTATS, RTM_GETSTATS = 92, 94
 
 SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
@@ -184,15 +184,6 @@ class InterfaceCounters:
 
     rx_bytes: int
     tx_bytes: int
-
-
-@dataclass(frozen=True, slots=True)
-class QueueCounters:
-    """What a class of an interface's queues has let through, and dropped, since it exists."""
-
-    sent_bytes: int
-    dropped_count: int
-    details: bytes = b""  # the statistics that only its kind of qdisc has
 
 
 class NetlinkError(OSError):
@@ -461,20 +452,6 @@ class Netlink:
                 found[name] = InterfaceCounters(rx_bytes, tx_bytes)
         return found
 
-    def queues(self, oif: int) -> dict[int, QueueCounters]:
-        """Return the counters of the classes of an interface's queues by their handles; empty when it has none."""
-        classes = self._dump(RTM_GETTCLASS, RTM_NEWTCLASS, _QUEUE.pack(0, oif, 0, 0, 0))
-        return {_queue_node(each).handle: counters for each in classes if (counters := _queue_counters(each))}
-
-    def qdisc_counters(self) -> dict[tuple[int, int], QueueCounters]:
-        """Return the counters of all qdiscs, by interface number and parent."""
-        found = {}
-        for payload in self._dump(RTM_GETQDISC, RTM_NEWQDISC, bytes(_QUEUE.size)):
-            if counters := _queue_counters(payload):
-                node = _queue_node(payload)
-                found[node.oif, node.parent] = counters
-        return found
-
     def link(self, name: str) -> Link | None:
         """Return the interface of a name; ``None`` if it does not exist."""
         asked = bytes(16) + pack_attribute(IFLA_IFNAME, name.encode() + b"\0")
@@ -580,16 +557,6 @@ def _queue_node(payload: bytes) -> QueueNode:
     _, oif, handle, parent, _ = _QUEUE.unpack_from(payload)
     attributes = dict(iter_attributes(payload[_QUEUE.size :]))
     return QueueNode(oif, handle, parent, _text(attributes[TCA_KIND]), attributes.get(TCA_OPTIONS, b""))
-
-
-def _queue_counters(payload: bytes) -> QueueCounters | None:
-    attributes = dict(iter_attributes(payload[_QUEUE.size :]))
-    counters = dict(iter_attributes(attributes.get(TCA_STATS2, b"")))
-    if TCA_STATS_BASIC not in counters or TCA_STATS_QUEUE not in counters:
-        return None
-    (sent_bytes,) = struct.unpack_from("=Q", counters[TCA_STATS_BASIC])
-    dropped_count = struct.unpack_from("=III", counters[TCA_STATS_QUEUE])[2]
-    return QueueCounters(sent_bytes, dropped_count, counters.get(TCA_STATS_APP, b""))
 
 
 def _text(value: bytes) -> str:

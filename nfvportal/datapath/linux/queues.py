@@ -11,8 +11,9 @@ from typing import Final
 from nfvportal.datapath.linux.commands import run_program
 from nfvportal.datapath.linux.htb import MAJOR as MAJOR
 from nfvportal.datapath.linux.htb import TICKS_PER_S, HtbClass, pack_class
-from nfvportal.datapath.linux.netlink import ALL_BITS, Netlink, QueueCounters, QueueNode
+from nfvportal.datapath.linux.netlink import ALL_BITS, Netlink, QueueNode
 from nfvportal.datapath.linux.numbers import QDISC_HANDLE
+from nfvportal.datapath.linux.queue_counters import QueueCounters, QueueStatistics
 from nfvportal.datapath.linux.repairs import record_repair
 
 HANDLE: Final = f"{QDISC_HANDLE:x}:"
@@ -28,7 +29,7 @@ class HtbTrees:
     """Owns every root qdisc with our handle. Not thread-safe; errors as of ``run_program``."""
 
     def __init__(self) -> None:
-        self._kernel = Netlink()
+        self._kernel = QueueStatistics()
         # Interface -> its tree, and what the kernel made of it.
         self._installed: dict[str, tuple[Tree, set[QueueNode]]] = {}
 
@@ -118,7 +119,7 @@ class HtbTrees:
         """Whether one of these classes is blocked for over a second. HTB keeps that debt when its rate changes."""
         return any(
             handle - MAJOR in numbers and _CEILING_TOKENS.unpack_from(each.details)[0] < -TICKS_PER_S
-            for handle, each in self._kernel.queues(socket.if_nametoindex(name)).items()
+            for handle, each in self._kernel.class_counters(socket.if_nametoindex(name)).items()
         )
 
     def _set_leaves(self, name: str, leaves: Tree) -> None:

@@ -26,8 +26,9 @@ from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.probe_codec import HEADER_BYTES, PROBE_BYTES
 from nfvportal.datapath.linux.htb import HtbClass
-from nfvportal.datapath.linux.netlink import ETHERNET_BYTES, Netlink, QueueCounters
+from nfvportal.datapath.linux.netlink import ETHERNET_BYTES, Netlink
 from nfvportal.datapath.linux.nftables import NftTable
+from nfvportal.datapath.linux.queue_counters import QueueCounters
 from nfvportal.datapath.linux.queues import HtbTrees, Tree, add_ifbs, prune_ifbs
 
 # Of the rate that probes leave of a link, so that the queue forms here.

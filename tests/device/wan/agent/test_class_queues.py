@@ -16,6 +16,7 @@ from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.htb import HtbClass
 from nfvportal.datapath.linux.netlink import Netlink
+from nfvportal.datapath.linux.queue_counters import QueueStatistics
 from nfvportal.datapath.linux.queues import MAJOR, HtbTrees
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.host_firewall import run
@@ -196,9 +197,10 @@ def test_what_is_sent_again_waits_in_a_queue_that_has_room_for_it() -> None:
     ring.use_queue(class_id)
     for number in range(120):  # three times what other queues hold
         ring.send(segment(4, 1, 2, number, 1448), b"\2" * 6)
-    kernel = Netlink()
+    kernel = QueueStatistics()
     wait_until(
-        lambda: kernel.queues(ring.interface_index)[class_id].sent_bytes == 120 * 1514, "all have left"
+        lambda: kernel.class_counters(ring.interface_index)[class_id].sent_bytes == 120 * 1514,
+        "all have left",
     )
 
 
@@ -242,7 +244,7 @@ def test_every_leaf_counts_an_offloaded_buffer_as_its_packets():
             sender.setsockopt(socket.SOL_SOCKET, socket.SO_PRIORITY, leaf)
             sender.setsockopt(socket.IPPROTO_UDP, UDP_SEGMENT, 1300)
             sender.sendto(bytes(4 * 1300), ("192.0.2.2", 9))
-        sent_bytes = Netlink().queues(socket.if_nametoindex("wan1"))[leaf].sent_bytes
+        sent_bytes = QueueStatistics().class_counters(socket.if_nametoindex("wan1"))[leaf].sent_bytes
         assert sent_bytes in (1342, 2 * 1342), f"class {leaf:x}"
 
 
