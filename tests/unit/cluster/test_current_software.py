@@ -119,8 +119,6 @@ def test_etcd_36_needs_one_login_which_outlasts_the_leader() -> None:
         other.kill()
         wait_until(lambda: not member_at(url).leader_id, "it reports the loss of its leader", every_s=0.2)
         assert paths.count(LOGIN) == 2
-        del etcd._tokens[url, ROOT]
-        assert _why(url, ROOT) == etcd.LOGIN_TIMED_OUT
 
 
 def test_a_rejected_write_is_never_a_success() -> None:

@@ -57,7 +57,6 @@ NO_GATEWAY: Final = (
     "if this is the client port, set enable-grpc-gateway to true and restart it"
 )
 ROOT_NEEDED: Final = "etcd 3.5.28 to 3.5.31 and 3.6.0 to 3.6.11 require one with the role root"
-LOGIN_TIMED_OUT: Final = "it responds, but does not complete a login, for which it needs a leader"
 GRPC_ONLY: Final = "this port serves only gRPC: use the port of --listen-client-http-urls"
 _tokens: dict[tuple[str, Access], str] = {}
 
@@ -148,11 +147,9 @@ def _authenticated(web: Web, url: str, access: Access, request: Callable[[], Any
         _tokens.clear()
     web.headers.pop("Authorization", None)
     login = {"name": access.user, "password": access.password}
-    try:
-        response = _ask(web, "POST", "/v3/auth/authenticate", login)
-    except TimeoutError as error:
-        raise RefusedError(LOGIN_TIMED_OUT) from error
-    web.headers["Authorization"] = _tokens[key] = str(response["token"])
+    web.headers["Authorization"] = _tokens[key] = str(
+        _ask(web, "POST", "/v3/auth/authenticate", login)["token"]
+    )
     return request()
 
 
