@@ -21,6 +21,7 @@ class Command(migrate.Command):
     """``up`` and ``install`` migrate through this class too."""
 
     help = "Back up the database, then migrate it. `install` and `up` do this automatically."
+    _backup: Path | None = None
 
     def add_arguments(self, parser: CommandParser) -> None:
         """Declare Django's arguments, in the manual's wording."""
@@ -29,7 +30,6 @@ class Command(migrate.Command):
 
     def handle(self, *args: Any, **options: Any) -> None:
         """Migrate. The backup of an interrupted run is not recorded, so rotation never deletes it."""
-        self._backup: Path | None = None
         with (
             preparing_alone(lambda: self.stderr.write("Waiting for another server or a backup.")),
             ExitStack() as self._until_migrated,
