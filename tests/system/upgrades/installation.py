@@ -25,6 +25,18 @@ RELEASES = ("a82d4e8", "8486d07", "645a898", "5dd0176", "2019441", "9164936d")
 WITH_BACKUPS, WITH_CONFIGURATION = RELEASES[1:], RELEASES[2:]
 # Those that also have summaries, change records and etcd snapshots.
 WITH_SUMMARIES = RELEASES[4:]
+WITHOUT_SAFE_VALUES = """
+from unittest.mock import patch
+import django
+from nfvportal.server import prepare
+
+def setup(original=django.setup):
+    original()
+    prepare.registry().safe_values.clear()
+
+with patch("django.setup", setup):
+    prepare.main()
+"""
 
 
 def database_url(name: str) -> str:
@@ -82,9 +94,14 @@ class Installation:
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
-    def prepare(self) -> str:
-        """Do what ``up`` and ``install`` do before they serve."""
-        return self.run("-m", "nfvportal.server.prepare", "--progress")
+    def prepare(self, *, gives_safe_values: bool = False) -> str:
+        """Do what ``up`` and ``install`` do before they serve.
+
+        Args:
+            gives_safe_values: otherwise that change stays pending, so that the data can be compared with the recording.
+        """
+        program = ("-m", "nfvportal.server.prepare") if gives_safe_values else ("-c", WITHOUT_SAFE_VALUES)
+        return self.run(*program, "--progress")
 
     def tables(self) -> dict[str, list[dict]]:
         """Return all rows of all tables; the rows of partitions count for their parent."""

@@ -94,15 +94,28 @@ def lost_rows(before, after, rewritten):
             kept = {
                 json.dumps([row.get(name, "missing") for name in columns]) for row in after.get(table, ())
             }
-            if missing := [row for row in rows if json.dumps([row[name] for name in columns]) not in kept]:
+            changed = [row for row in rows if json.dumps([row[name] for name in columns]) not in kept]
+            if missing := [row for row in changed if not is_extended(row, columns, after.get(table, ()))]:
                 lost[table] = missing
     return lost
+
+
+def is_extended(row, columns, rows):
+    """Whether a row has only gained keys in its JSON values, such as the defaults that it relied on."""
+    values = {name: row[name] for name in columns}
+    return "id" in row and any(
+        not any(differences(values, each, "")) for each in rows if each["id"] == row["id"]
+    )
 
 
 # Where responses may differ from the recorded ones, as patterns of the paths that ``differences`` yields.
 CHANGED = (
     r"^tokens/.*\.last_used_at_s$",  # by these very requests
     r"^chains/nf-types/.*\.(profile|service|provenance)\b",  # built-in types follow the running version
+    r"^chains/nf-types/.*\.(can_run|is_for_tests)$",  # likewise
+    r"^chains/nf-types/.*\.(parameters|form_schema)\..*\.(default|required|description|x-[a-z]+)$",  # likewise
+    r"^config/changes/\.results\[\]\.state$",  # follows the desired states, which are recomputed
+    r"^audit/\.results\[\]\.subject$",  # a webhook's URL loses its path
     r"^(alarms|jobs|chains/nf-types)/\.results\[\]\.(title|description)$",  # display texts, which are not stored
     r"^chains/nf-types/.*\.parameters\.properties\..*\.(title|description)$",  # likewise
     r"^chains/plans/.*\.overlaps\[\]$",  # likewise
@@ -257,7 +270,9 @@ def test_settings_that_only_desired_states_held_are_kept(upgraded):
 
 
 @first_release
-def test_migrated_alarms_close_like_new_ones(upgraded, monkeypatch):
+def test_migrated_alarms_close_like_new_ones(upgraded, monkeypatch, settings):
+    settings.LAB_ENABLED = True  # the chain's vpn runs only there
+
     def kinds():
         alarms_sweep()
         return sorted(alarm.kind for alarm in open_alarms())
