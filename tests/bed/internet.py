@@ -32,7 +32,7 @@ def company(bed, environment=()):
     """Both branches are added over REST, and have bonding off. All hosts run ``echo`` and ``mirror``."""
     operator = bed.operator
     _cable()
-    bed.enrol("hq-gw", operator.add_site(name="hq", title="Headquarters"))
+    bed.enrol("hq-gw", operator.add_site(name="hq", title="Headquarters"), *environment)
     for site, count in (("b1", 2), ("b2", 1)):
         branch = {
             "name": site,
