@@ -99,6 +99,7 @@ class ChainData(TypedDict):
     replan: str
     fails_over: bool
     priority: int
+    skips: list[str]
     is_one_way: bool
     keeps_awake: bool
     instances: int

@@ -4,33 +4,33 @@ The classifier reports its rules and active epochs. New instances of those deplo
 packet here, so no state on a server changes.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from ipaddress import ip_address, ip_interface
-from typing import Any, Final
+from typing import Any
 
 from django.urls import reverse
 
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import FIVE_TUPLE, Field
 from apps.chains.engine.nfs.firewall import Firewall
-from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, read_match
 from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import make_nf
-from apps.chains.engine.nfs.settings import Settings
 from apps.chains.engine.packets import packet as frames
-from apps.chains.engine.plane.return_path import direction_of, functions_back, opposite_of
+from apps.chains.engine.plane.layers import Layer, layers_of
+from apps.chains.engine.plane.return_path import direction_of, functions_back
+from apps.chains.formats.device_spec import RULES_MAX, RuleSpec
 from apps.chains.mapping import planned_chain, with_plain_params
-from apps.chains.models import AttachmentPoint, Chain, Deployment, ManagedChain, NfType
+from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.common.checks import list_of, object_of, text_of, whole_of
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import read_record
 from nfvportal.datapath.linux.trace_records import Packet
 from nfvportal.plugins import Explanation, Inspection, Step
 from nfvportal.portal.inventory.models import Interface
 
-MAX_RULES: Final = 4096
 Facts = Mapping[str, Any]
 
 
@@ -40,7 +40,7 @@ def inspection(known: Explanation, packet: Packet, *, is_leaving: bool) -> Inspe
         return None
     lan, wan, trace = text_of("lan", facts.get("lan"), 15), text_of("wan", facts.get("wan"), 15), known.trace
     if facts.get("is_routed"):
-        lans = [lan, *list_of("other_lans", facts.get("other_lans", []), 0, MAX_RULES)]
+        lans = [lan, *list_of("other_lans", facts.get("other_lans", []), 0, RULES_MAX)]
         is_diverted = (
             trace.interface in lans and not trace.is_from_device
             if is_leaving
@@ -77,23 +77,24 @@ def _classify(known: Explanation, facts: Facts, packet: Packet, *, is_to_lan: bo
         return only("The classifier is down and fails open: traffic bypasses the chains.")
     if not facts.get("is_running"):
         return only("The classifier is down and fails closed.", "drop")
+    outbound, inbound = layers_of(_rules(facts, "rules"), _rules(facts, "return_rules"))
+    forth, back = (inbound, outbound) if is_to_lan else (outbound, inbound)
     found, functions = Inspection((), packet), dict[tuple[int, str], NetworkFunction]()
-    for is_stacked in (True, False) if is_to_lan else (False, True):
-        path, *skipped = _paths_of(_rules(facts, is_stacked=is_stacked, is_to_lan=is_to_lan), found.packet)
-        for each in _run_chain(known, path, found.packet, functions, skipped=skipped):
+    entered: set[int] = set()
+    for layer, opposite in zip(forth, reversed(back), strict=True):
+        for each in _pass_layer(known, layer, found.packet, functions, is_outbound=not is_to_lan):
+            entered.update(layer.path for step in each.steps if step.kind == "chain")
             is_certain = found.is_certain and each.is_certain
             found = replace(
                 found, steps=[*found.steps, *each.steps], packet=each.packet, is_certain=is_certain
             )
             if each.steps[-1].verdict == "drop":
                 return found
+        if layer.path not in entered and entered.intersection(opposite.yields_to):
+            continue
         reply = found.packet.reply()
-        back = _paths_of(_rules(facts, is_stacked=is_stacked, is_to_lan=not is_to_lan), reply)[0]
-        if path and back and facts.get("tracks_replies") and not is_stacked:
-            back = opposite_of(path)
-        steps = [
-            step for each in _run_chain(known, back, reply, functions, is_reply=True) for step in each.steps
-        ]
+        passed = _pass_layer(known, opposite, reply, functions, is_outbound=not is_to_lan, is_reply=True)
+        steps = [step for each in passed for step in each.steps]
         found = replace(found, reply_steps=[*steps, *found.reply_steps])
     return replace(
         found,
@@ -102,20 +103,32 @@ def _classify(known: Explanation, facts: Facts, packet: Packet, *, is_to_lan: bo
     )
 
 
-def _rules(facts: Facts, *, is_stacked: bool, is_to_lan: bool) -> list[Facts]:
-    key = "return_rules" if is_to_lan else "rules"
-    rules = (object_of(key, row) for row in list_of(key, facts.get(key), 0, MAX_RULES))
-    return [row for row in rules if bool(row.get("is_stacked")) == is_stacked]
+def _rules(facts: Facts, key: str) -> list[RuleSpec]:
+    return [read_record(RuleSpec, key, row) for row in list_of(key, facts.get(key), 0, RULES_MAX)]
 
 
-def _paths_of(rules: list[Facts], packet: Packet) -> list[int]:
-    """Return the paths whose rules match, or just 0. The packet takes the first."""
-    frame, paths = frame_of(packet), []
-    for row in () if frame.is_for_neighbours else rules:
-        match = read_match(Settings(row.get("match", {}), "match", MATCH_FIELDS))
-        if match.has(frame.ip_version, frame.flow_key(), frame.has_ports):
-            paths.append(whole_of("path", row.get("path"), 1, 2**31 - 1))
-    return list(dict.fromkeys(paths)) or [0]
+def _pass_layer(
+    known: Explanation,
+    layer: Layer,
+    packet: Packet,
+    functions: dict[tuple[int, str], NetworkFunction],
+    *,
+    is_outbound: bool,
+    is_reply: bool = False,
+) -> Iterator[Inspection]:
+    """Yield the steps of a chain that matches a packet, or that the packet skips it."""
+    frame = frame_of(packet)
+    flow = frame, frame.flow_key(), frame.has_ports
+    if not layer.has(*flow):
+        return
+    if (skip := layer.skip_in(*flow, is_outbound=is_outbound)) is None:
+        yield from _run_chain(known, layer.path, packet, functions, is_reply=is_reply)
+        return
+    paths = direction_of(layer.path)[0], skip.chain
+    names = dict(Chain.objects.filter(path__in=paths).values_list("path", "name"))
+    skipped, skipping = (names.get(path, str(path)) for path in paths)
+    message = f"Skips chain {skipped}, because it also matches {skipping}, which is set to skip it."
+    yield Inspection([Step("inspection", "classifier", known.device.name, message)], packet)
 
 
 def _run_chain(
@@ -124,8 +137,7 @@ def _run_chain(
     packet: Packet,
     functions: dict[tuple[int, str], NetworkFunction],
     *,
-    is_reply: bool = False,
-    skipped: Sequence[int] = (),
+    is_reply: bool,
 ) -> Iterator[Inspection]:
     """Yield the chain's step, and then that of each NF. Parallel NFs act as they would in sequence.
 
@@ -145,10 +157,6 @@ def _run_chain(
     name, chain = row.chain.name, with_plain_params(planned_chain(row.plan), row.plan, implementations)
     url = "" if known.is_restricted else reverse("chain", args=[name])
     message = f"Takes the return path of chain {name}." if is_return else f"Enters chain {name}."
-    if ManagedChain.objects.filter(chain=row.chain, skips_site_chain=True).exists():
-        message += " It is set to skip the site's chain."
-    for other in Chain.objects.filter(path__in={direction_of(each)[0] for each in skipped} - {number}):
-        message += f" Skips {other.name}, which matches too but has less precedence."
     yield Inspection([Step("inspection", "chain", name, message, url=url)], packet)
     for nf in [chain.nfs[at] for at in functions_back(chain)] if is_return else chain.nfs:
         implementation = implementations.get(nf.type, "")

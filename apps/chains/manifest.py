@@ -166,6 +166,7 @@ MANIFEST = AppManifest(
         "chains.offload": KernelNeed("Flow offload", ["tc_bpf"]),
     },
     port_uses="apps.chains.coverage:port_uses",
+    hidden_sources="apps.chains.selectors.hidden_sources:hidden_sources",
     site_networks="apps.chains.selectors.ownership:site_networks",
     agent_modules=[
         "apps.chains.agent",
@@ -436,6 +437,15 @@ MANIFEST = AppManifest(
             "chains.attachment_points",
             "apps.chains.services.safe_values:of_attachment_point",
             audit_action="chains.attachment_update",
+        ),
+        # Before the new defaults, which depend on whether it makes a chain one-way.
+        "chains.skips": SafeValues(
+            "chains.chains",
+            "apps.chains.services.safe_stacking:skips_of_chain",
+            audit_action="chains.chain_update",
+        ),
+        "chains.hidden_hosts": SafeValues(
+            "chains.chains", "apps.chains.services.safe_stacking:hidden_hosts_of_chain"
         ),
         "chains.nf_defaults": SafeValues(
             "chains.chains", "apps.chains.services.safe_values:of_chain", audit_action="chains.chain_update"

@@ -4,15 +4,17 @@ from collections.abc import Iterable, Mapping
 from dataclasses import fields, replace
 from typing import Any, Final, cast
 
-from apps.chains.engine.analysis.overlap import Rule
-from apps.chains.engine.appliances import IMPLEMENTATIONS, TWO_SIDED, as_planned
+from apps.chains.engine.analysis.overlap import Rewriting, Rule
+from apps.chains.engine.appliances import IMPLEMENTATIONS, ROUTER, TWO_SIDED, as_planned
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance, Server
+from apps.chains.engine.fields import Field
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.nfs.shipped import shipped_attachment, shipped_types
 from apps.chains.engine.plane.compile import CLASSIFIER, compile_plan
 from apps.chains.engine.plane.operators import OperatorTable
 from apps.chains.engine.plane.shim import PATH_MAX
+from apps.chains.engine.profiles import Flag
 from apps.chains.engine.streams.profile import with_reassembly
 from apps.chains.formats.definition import Definition, KnownType, chain_of
 from apps.chains.formats.device_spec import ApplianceSpec
@@ -38,6 +40,7 @@ LINK_BPS_DEFAULT = 10e9
 _BEFORE: Final[dict[str, object]] = {
     "fails_over": False,
     "priority": 0,
+    "skips": [],
     "is_one_way": False,
     "keeps_awake": False,
     "instances": 1,
@@ -113,18 +116,35 @@ def planned_chain(plan: Plan) -> EngineChain:
 def rule_of(chain: Chain, plan: Plan) -> Rule:
     """Return which packets a plan takes: as it was made, not as the chain is drawn meanwhile.
 
-    It reads ``chain.managed``; select that with the chain.
+    It reads ``chain.managed``; select that with the chain. A plan from before 0.13 follows the chain's ``skips``.
     """
     content, managed = plan.content, getattr(chain, "managed", None)
     return Rule(
         chain.name,
         content.get("match", {}),
         content.get("priority", 0),
-        chain.path or PATH_MAX + 1,
+        chain.path or PATH_MAX // 2,  # the highest number of a chain
         is_managed=managed is not None,
-        is_stacked=managed is not None and not managed.skips_site_chain,
+        skips_site_chain=managed is not None and managed.skips_site_chain,
         site_networks=networks_at(plan) if "networks" in content.get("match", {}) else {},
+        skips=content.get("skips", chain.definition.get("skips", ())),
+        copy_of=chain.definition.get("copy_of", ""),
+        rewrites=_rewriting_of(plan.inputs.get("nfs", ())),
     )
+
+
+def _rewriting_of(nfs: Iterable[Mapping[str, Any]]) -> Rewriting:
+    """The profile of a proxy or an appliance permits anything, but only a router may change addresses."""
+    opaque = []
+    for nf in nfs:
+        if Flag.TERMINATES.value in nf["profile"]["flags"]:
+            opaque.append(nf["type"])
+        elif {Field.IP_SRC.value, Field.IP_DST.value} & set(nf["profile"]["writes"]):
+            return Rewriting.ADDRESSES
+    if not opaque:
+        return Rewriting.NOTHING
+    has_router = NfType.objects.filter(slug__in=opaque, implementation=ROUTER).exists()
+    return Rewriting.ADDRESSES if has_router else Rewriting.CONNECTIONS
 
 
 def named_networks(chain: EngineChain, types: Mapping[str, str]) -> set[str]:

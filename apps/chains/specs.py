@@ -11,8 +11,8 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from apps.chains.coverage import coverage_of, mode_of
-from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.analysis.pairs import decrements_ttl
+from apps.chains.engine.analysis.stack import Stack
 from apps.chains.engine.chain import Chain as EngineChain
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import Field
@@ -23,7 +23,13 @@ from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.operators import Operator, OperatorTable
-from apps.chains.engine.plane.return_path import Running, replies_to, return_number, return_table
+from apps.chains.engine.plane.return_path import (
+    Running,
+    functions_back,
+    replies_to,
+    return_number,
+    return_table,
+)
 from apps.chains.engine.plane.segments import port_numbers
 from apps.chains.engine.plane.stages import obstacle_of
 from apps.chains.engine.plane.steering import groups_of, switch_groups
@@ -53,7 +59,7 @@ from apps.chains.mapping import (
     rule_of,
     with_plain_params,
 )
-from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deployment, NfType, ServerReport
+from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
 from apps.chains.rule_specs import RuleParameters
 from apps.chains.split_specs import pool_params, split_spec
 from apps.chains.store_specs import store_views
@@ -120,7 +126,6 @@ class Installed:
     names: tuple[str, ...]
     nfs: tuple[dict[str, Any], ...]
     split: SplitSpec | None
-    matches: Sequence[tuple[Rule, Mapping[str, Any]]] = ()
     is_return: bool = False
 
     @property
@@ -146,28 +151,23 @@ def is_combined(device: Device) -> bool:
 
 
 def classifier_spec(device: Device) -> dict[str, Any]:
-    """Return the spec of ``chains.classifier``; packets of no chain pass it as they are.
-
-    Of rules that match the same packet the first one decides, also for replies: ``engine/analysis/overlap.py``.
-    Stacked rules are a layer of their own.
-    """
+    """Return the spec of ``chains.classifier``; packets of no chain pass it as they are."""
     principal = device.principal(CLASSIFIER_ROLE)
     rows = _installed(
         Deployment.objects.filter(is_installed=True, device_ids__classifier=principal.pk), device
     )
     fabric = _fabric(rows)
-    active = sorted(
-        (row for row in rows if row.deployment.is_active),
-        key=lambda row: rule_of(row.chain, row.deployment.plan).rank,
-    )
+    active = [row for row in rows if row.deployment.is_active]
+    live = {row.chain: row.deployment.plan for row in active}
+    rules, return_rules = rule_specs(live, dict(NfType.objects.values_list("slug", "implementation")))
     point = attachment_of(principal)
     addresses = tuple(one for row in active for one in addresses_of(row.path, row.nfs))
     traced = next((row.chain for row in active if row.chain.trace_nonce), None)
     spec = ClassifierSpec(
         **_fabric_spec(device, CLASSIFIER_ROLE),
         **_attachment_spec(point),
-        rules=_rule_specs(row for row in active if not row.is_return),
-        return_rules=_rule_specs(row for row in active if row.is_return),
+        rules=rules,
+        return_rules=return_rules,
         paths=tuple(
             replace(
                 _path_spec(row, fabric, device),
@@ -195,21 +195,22 @@ def _obstacle(row: Installed, point: AttachmentPoint) -> str:
     return cause if index is None else f"{row.names[index]} {cause}"
 
 
-def _rule_specs(rows: Iterable[Installed]) -> tuple[RuleSpec, ...]:
-    ranked = [
-        (rule.rank, RuleSpec(row.path, match, rule.is_stacked)) for row in rows for rule, match in row.matches
-    ]
-    return tuple(spec for _, spec in sorted(ranked, key=lambda each: each[0]))
-
-
-def matches_of(
-    rule: Rule, chain: EngineChain, types: Mapping[str, str], *, is_return: bool
-) -> list[tuple[Rule, Mapping[str, Any]]]:
-    """Return the matches of a chain's forward or return path, each with the rule whose rank it has."""
-    running = [Running(types.get(nf.type, ""), nf.params, nf.profile) for nf in chain.nfs]
-    if is_return:
-        return [(part, match) for part in rule.parts for match in replies_to(part.match, running)]
-    return [(part, part.match) for part in rule.parts]
+def rule_specs(
+    plans: Mapping[Chain, Plan], types: Mapping[str, str]
+) -> tuple[tuple[RuleSpec, ...], tuple[RuleSpec, ...]]:
+    """Return the rules and the return rules of the plans at a classifier. ``types``: implementations by slug."""
+    stack = Stack(rule_of(chain, plan) for chain, plan in plans.items())
+    chains = {chain.name: planned_chain(plan) for chain, plan in plans.items()}
+    forth: list[RuleSpec] = []
+    back: list[RuleSpec] = []
+    for rule in stack.rules:
+        chain, skips = chains[rule.chain], tuple(other.path for other in stack.skipped_by(rule))
+        forth += (RuleSpec(rule.path, part.match, skips) for part in rule.parts)
+        running = [Running(types.get(nf.type, ""), nf.params, nf.profile) for nf in chain.nfs]
+        path, others = return_number(rule.path), tuple(other.path for other in stack.yielded_to(rule))
+        for part in rule.parts if functions_back(chain) else ():
+            back += (RuleSpec(path, match, yields_to=others) for match in replies_to(part.match, running))
+    return tuple(forth), tuple(back)
 
 
 def _attachment_spec(point: AttachmentPoint) -> dict[str, Any]:
@@ -376,12 +377,10 @@ def _directions(row: Deployment, types: Mapping[str, str], local: str) -> Iterat
     forward = planned_table(row.plan)
     split = split_spec(row.plan, chain)
     there = Installed(row.chain, row, path, layout_of(forward, forward, nfs, local), names, nfs, split)
-    rule = rule_of(row.chain, row.plan)
-    yield replace(there, matches=matches_of(rule, chain, types, is_return=False))
+    yield there
     if table := return_table(chain, *(root for root, _ in planned_routes(row.plan))):
-        matches = matches_of(rule, chain, types, is_return=True)
         layout = layout_of(table, forward, nfs, local)
-        yield replace(there, path=return_number(path), layout=layout, matches=matches, is_return=True)
+        yield replace(there, path=return_number(path), layout=layout, is_return=True)
 
 
 def _nf_settings(nf: NfInstance, implementation: str, instances: Sequence[object]) -> dict[str, Any]:

@@ -536,6 +536,7 @@ class AppManifest:
     safe_values: Mapping[str, SafeValues] = field(default_factory=dict)
     home_prefixes: str = ""
     site_faults: str = ""
+    hidden_sources: str = ""
 
     @property
     def unchecked(self) -> list[str]:

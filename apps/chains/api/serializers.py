@@ -193,6 +193,11 @@ class ChainBodySerializer(serializers.Serializer[Any]):
         required=False, help_text="move the chain to other servers when one of its servers is lost"
     )
     priority = serializers.IntegerField(required=False)
+    skips = serializers.ListField(
+        child=serializers.CharField(),
+        required=False,
+        help_text="The chains that its traffic does not pass, although they match it.",
+    )
     is_one_way = serializers.BooleanField(required=False)
     keeps_awake = serializers.BooleanField(required=False)
     instances = serializers.IntegerField(required=False)

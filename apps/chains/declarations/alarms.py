@@ -212,8 +212,8 @@ ALARMS = {
         0,
         "/chains/{chain}/",
         flaps=0,
-        description="A chain with higher precedence matches all traffic of this live chain. "
-        "Change the match or the priority of one of them.",
+        description="Another chain matches all traffic of this live chain, and is set to skip it. "
+        "Remove that setting, or narrow the other chain's match.",
     ),
     "chains.runs_routed": AlarmKind(
         "Attachment point runs as routed",
@@ -234,6 +234,7 @@ ALARMS = {
         flaps=0,
         description="A network in a live chain's match was renamed or deleted. Under a new name, it skips the chain.",
     ),
+    # The next three are no longer raised; declared so that stored alarms stay visible.
     "chains.sources_hidden": AlarmKind(
         "NAT hides denied hosts",
         "warning",
@@ -241,9 +242,8 @@ ALARMS = {
         0,
         "/chains/{chain}/",
         flaps=0,
-        description="A zone rule or block names a source address that a chain translates first, so it has no effect.",
+        description="No longer raised.",
     ),
-    # The next two are no longer raised; declared so that stored alarms stay visible.
     "chains.agent_bypasses": AlarmKind(
         "Old agent can bypass chains",
         "warning",

@@ -41,6 +41,7 @@ from nfvportal.sdk.nf_parameters import Schema, checked_params
 PARAMS_MAX_BYTES: Final = 131_072
 PARAMS_MAX_DEPTH: Final = 8
 PORTS_MAX: Final = 16
+SKIPS_MAX: Final = 64
 REPLANS: Final = ("off", "propose", "apply")
 # Of the optional fields of a chain, for every entry point.
 CHAIN_DEFAULTS: Final[Mapping[str, Any]] = {
@@ -51,6 +52,7 @@ CHAIN_DEFAULTS: Final[Mapping[str, Any]] = {
     "replan": "propose",
     "fails_over": True,
     "priority": 0,
+    "skips": [],
     "is_one_way": False,
     "keeps_awake": False,
     "instances": 1,
@@ -111,6 +113,7 @@ class Definition(TypedDict):
     replan: str
     fails_over: bool
     priority: int
+    skips: list[str]
     is_one_way: bool
     keeps_awake: bool
     instances: int
@@ -153,6 +156,7 @@ def definition_parse(data: object) -> Definition:
         "replan": parse_choice("replan", fields["replan"], REPLANS),
         "fails_over": boolean_of("fails_over", fields["fails_over"]),
         "priority": whole_of("priority", fields["priority"], -100, 100),
+        "skips": _skips(name, fields["skips"]),
         "is_one_way": boolean_of("is_one_way", fields["is_one_way"]),
         "keeps_awake": boolean_of("keeps_awake", fields["keeps_awake"]),
         "instances": whole_of("instances", fields["instances"], 1, ROUTES_MAX),
@@ -212,6 +216,14 @@ def _nf(field: str, data: object) -> NfJson:
     if fields.get("service") is not None:
         nf["service"] = service_parse(f"{field}.service", fields["service"])
     return nf
+
+
+def _skips(own_name: str, data: object) -> list[str]:
+    listed = list_of("skips", list_items(data) if isinstance(data, str) else data, 0, SKIPS_MAX, "chains")
+    names = {slug(f"skips[{index}]", each) for index, each in enumerate(listed)}
+    if own_name in names:
+        raise InvalidInputError("skips", "must name other chains")
+    return sorted(names)
 
 
 def _match(data: object) -> MatchJson:

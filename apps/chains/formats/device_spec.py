@@ -322,11 +322,12 @@ class NfSpec:
 
 @dataclass(frozen=True, slots=True)
 class RuleSpec:
-    """The packets that take a path. For ``is_stacked``, see ``matching.layers_of``."""
+    """The packets that take a path. See ``plane/layers`` for ``skips``, and ``yields_to`` of a return path."""
 
     path: Annotated[int, _PATH]
     match: Annotated[Mapping[str, Any], _match_of] = _empty()
-    is_stacked: Annotated[bool, flag_of, OMIT] = False
+    skips: Annotated[tuple[int, ...], items(_PATH, 0, PATHS_MAX), OMIT] = ()
+    yields_to: Annotated[tuple[int, ...], items(_PATH, 0, PATHS_MAX), OMIT] = ()
 
     @property
     def flow_match(self) -> FlowMatch:

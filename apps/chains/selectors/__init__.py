@@ -1,6 +1,6 @@
 """Reads of ``chains``: rows to the shapes of ``apps/chains/events.py``."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from typing import Any, cast
 
@@ -46,11 +46,10 @@ from apps.chains.models import (
     Plan,
 )
 from apps.chains.selectors.attachments import deployments_beside
-from apps.chains.selectors.hidden_sources import hidden_source_warnings
+from apps.chains.selectors.stacking import sharing_notes
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.selectors import about_filter, alarm_list
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import Device
 
 ALARMS_SHOWN = 20
 HISTORY_WINDOW = timedelta(minutes=5)
@@ -203,19 +202,8 @@ def overlaps_of(plan: Plan) -> list[str]:
     """Return with which live chains a plan would share packets or public ports, and who gets them, in words."""
     if not plan.is_feasible:
         return []
-    live = deployments_beside(plan).filter(is_active=True).select_related("chain__managed", "plan")
-    found = [text for row in live.order_by("chain__name") for text in _precedence(plan, row)]
     missing = [f"There is no network {name}" for name in rule_of(plan.chain, plan).missing_networks]
-    for gateway in Device.objects.filter(name=plan.content.get("attachment", "")):
-        found += hidden_source_warnings(plan, gateway)
-    return missing + found + ports_shared_of(plan)
-
-
-def _precedence(plan: Plan, other: Deployment) -> Iterator[str]:
-    pairs = (rule_of(plan.chain, plan), plan), (rule_of(other.chain, other.plan), other.plan)
-    (first, _), (second, loser) = sorted(pairs, key=lambda each: each[0].rank)
-    if words := first.words_beside(second):
-        yield f"{words}; that traffic skips {', '.join(nf.name for nf in planned_chain(loser).nfs)} of {second.chain}"
+    return [*missing, *sharing_notes(plan), *ports_shared_of(plan)]
 
 
 def ports_shared_of(plan: Plan) -> list[str]:

@@ -1,18 +1,18 @@
 """Which open connections a plan's header rules would end."""
 
-from collections.abc import Iterable
+from collections.abc import Mapping
 from typing import Any
 
-from apps.chains.engine.nfs.flow_match import MATCH_FIELDS, read_match
 from apps.chains.engine.nfs.registry import make_nf
-from apps.chains.engine.nfs.settings import Settings
-from apps.chains.engine.plane.return_path import functions_back
+from apps.chains.engine.plane.layers import Layer, layers_of
+from apps.chains.engine.plane.return_path import direction_of, functions_back, return_number
 from apps.chains.formats.connections import OpenConnections
 from apps.chains.mapping import planned_chain, rule_of, with_plain_params
 from apps.chains.models import NfType, Plan
-from apps.chains.selectors.attachments import classifier_of_plan, deployments_beside
+from apps.chains.selectors.attachments import classifier_of_plan
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
-from apps.chains.specs import CLASSIFIER_ROLE, matches_of
+from apps.chains.selectors.stacking import plans_with
+from apps.chains.specs import CLASSIFIER_ROLE, rule_specs
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import record
@@ -22,21 +22,12 @@ from nfvportal.portal.inventory.standby import active_machine
 
 
 class _Direction:
-    """The forward or return path of a plan, among the chains with which it competes."""
+    """The forward or return path of a plan."""
 
-    def __init__(self, plan: Plan, others: Iterable[Plan], *, is_return: bool) -> None:
-        types = dict(NfType.objects.values_list("slug", "implementation"))
-        chain, own = with_plain_params(planned_chain(plan), plan, types), rule_of(plan.chain, plan)
-        ranked = [
-            (rule.rank, each is plan, read_match(Settings(match, "match", MATCH_FIELDS)))
-            for each in (plan, *others)
-            if not is_return or functions_back(planned_chain(each))
-            for rule, match in matches_of(
-                rule_of(each.chain, each), planned_chain(each), types, is_return=is_return
-            )
-            if rule.is_stacked == own.is_stacked
-        ]
-        self._rules = sorted(ranked, key=lambda each: each[0])
+    def __init__(self, plan: Plan, layer: Layer, types: Mapping[str, str]) -> None:
+        self._layer, (_, is_return) = layer, direction_of(layer.path)
+        self._is_outbound = not is_return
+        chain = with_plain_params(planned_chain(plan), plan, types)
         nfs = [chain.nfs[at] for at in functions_back(chain)] if is_return else chain.nfs
         self._functions = [
             make_nf(types[nf.type], nf.params) for nf in nfs if types.get(nf.type) in HEADER_ONLY
@@ -44,12 +35,10 @@ class _Direction:
 
     def drops(self, packet: Packet) -> bool:
         frame = frame_of(packet)
-        matching = (
-            is_own
-            for _, is_own, match in self._rules
-            if match.has(frame.ip_version, frame.flow_key(), frame.has_ports)
-        )
-        return next(matching, False) and not all(each.process(frame, 0) for each in self._functions)
+        flow = frame, frame.flow_key(), frame.has_ports
+        if not self._layer.has(*flow) or self._layer.skip_in(*flow, is_outbound=self._is_outbound):
+            return False
+        return not all(each.process(frame, 0) for each in self._functions)
 
 
 def ended_by(plan: Plan) -> dict[str, Any]:
@@ -66,8 +55,13 @@ def ended_by(plan: Plan) -> dict[str, Any]:
         found = record(OpenConnections)(f"the answer of {device}", answer)
     except (NoAnswerError, InvalidInputError) as error:
         return {"connections": [], "unknown": str(error)}
-    others = [row.plan for row in deployments_beside(plan).filter(is_active=True)]
-    outbound, inbound = _Direction(plan, others, is_return=False), _Direction(plan, others, is_return=True)
+    types = dict(NfType.objects.values_list("slug", "implementation"))
+    own = rule_of(plan.chain, plan).path
+    sides = layers_of(*rule_specs({each.chain: each for each in plans_with(plan).values()}, types))
+    outbound, inbound = (
+        _Direction(plan, next((one for one in layers if one.path == path), Layer(path, ())), types)
+        for path, layers in zip((own, return_number(own)), sides, strict=True)
+    )
     rows = [
         _row(each.packet, each.count)
         for each in found.listed

@@ -12,7 +12,7 @@ from nfvportal.portal.config.models import ChangeRecord
 
 _NFS_LABEL: Final = "Network functions"
 # The preview of a chain's first deployment shows only what decides the fate of traffic.
-_FIRST_SHOWN: Final = ("attachment", "match", "priority", "nfs")
+_FIRST_SHOWN: Final = ("attachment", "match", "priority", "skips", "nfs")
 
 
 def definition_changes(live: Plan | None, plan: Plan) -> list[Line]:

@@ -1,10 +1,11 @@
 """Alarms of chains: a target that is missed for long, and a network function that writes what it does not declare."""
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from apps.chains.engine.analysis.overlap import Rule
+from apps.chains.engine.analysis.stack import Stack
 from apps.chains.engine.fields import WRITABLE
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.mapping import definition_of, planned_chain
@@ -120,18 +121,19 @@ def overlaps_check(classifier_ids: Sequence[int]) -> None:
     live = live_rules(Device.objects.filter(pk__in=classifier_ids))
     reported = set(Alarm.objects.filter(kind=OVERSHADOWED, lasts=True).values_list("key", flat=True))
     for rules in live.values():
+        stack = Stack(rules.values())
         for chain, rule in rules.items():
             key, data = key_of(chain), {"chain": chain.name}
-            if message := _shadow_message(rule, rules.values()):
+            if message := _shadow_message(rule, stack):
                 alarm_report(kind=OVERSHADOWED, key=key, subject=chain.name, words=message, data=data)
             elif key in reported:
                 alarm_clear(kind=OVERSHADOWED, key=key)
 
 
-def _shadow_message(rule: Rule, rules: Iterable[Rule]) -> str:
-    for one in rules:
-        if one.is_stacked == rule.is_stacked and one.rank < rule.rank and one.covers(rule):
-            return f"{one.words_beside(rule)}. Change the match or priority of one chain, then plan and apply it."
+def _shadow_message(rule: Rule, stack: Stack) -> str:
+    for one in stack.skipping(rule):
+        if one.covers(rule):
+            return f"{one.chain} matches all its traffic, and is set to skip it."
     return ""
 
 

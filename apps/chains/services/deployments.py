@@ -22,8 +22,10 @@ from apps.chains.models import OPEN_STATUSES, Chain, Deployment, DeploymentStatu
 from apps.chains.selectors import can_run, ports_shared_of
 from apps.chains.selectors.appliances import instances_for
 from apps.chains.selectors.attachments import classifier_of_plan, servers_reached
+from apps.chains.selectors.hidden_sources import hidden_sources_check
 from apps.chains.selectors.nf_reports import params_check
 from apps.chains.selectors.rule_sets import empty_rule_sets
+from apps.chains.selectors.stacking import translations_check
 from apps.chains.services.alarms import alarms_end, writes_end
 from apps.chains.services.announcements import announce_deployment
 from apps.chains.services.chains import Actor, name_of
@@ -79,6 +81,8 @@ def plan_check(plan: Plan) -> dict[str, int]:
     if not (rule := rule_of(plan.chain, plan)).parts:
         known = ", ".join(rule.site_networks) or "it has none"
         raise InvalidInputError("match.networks", f"must match a network of the attachment point ({known})")
+    translations_check(plan)
+    hidden_sources_check(plan, classifier_of_plan(plan))
     instances_for(plan, devices)
     return devices
 

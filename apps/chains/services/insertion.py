@@ -1,7 +1,7 @@
 """Plans the edits that make some networks of a gateway pass one more network function.
 
-A packet takes only the chain with the highest precedence. So the function joins every chain that takes traffic of
-these networks, and a new chain below all others takes the rest. No packet then leaves a function that it passed before.
+Where their traffic already passes such a function, that one gets the new settings. Otherwise the function joins a chain
+that all of this traffic passes, because flows in two chains are not offloaded. Failing that, it gets its own chain.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -14,15 +14,13 @@ from django.utils.text import slugify
 
 from apps.chains.coverage import coverage_of
 from apps.chains.engine.analysis.overlap import Rule
-from apps.chains.engine.plane.return_path import functions_back
-from apps.chains.engine.plane.shim import PATH_MAX
-from apps.chains.formats.definition import Definition, definition_parse
-from apps.chains.mapping import definition_of, engine_chain
+from apps.chains.engine.analysis.stack import Stack
+from apps.chains.formats.definition import NfJson
+from apps.chains.mapping import definition_of
 from apps.chains.models import AttachmentMode, Chain
 from apps.chains.selectors import implementations_by_type
 from apps.chains.selectors.attachments import servers_reached
 from apps.chains.selectors.readiness import chains_for
-from apps.chains.services.analysis import types_of
 from apps.chains.services.deployment_requests import chains_with_state, deployment_state
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.common.errors import InvalidInputError
@@ -30,7 +28,6 @@ from nfvportal.portal.config.section import Edit
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.site_networks import network_prefixes, routed_networks
 
-PRIORITY_MIN: Final = -100
 RATE_PPS: Final = 1000
 # After these, a function no longer sees the hosts' own addresses or packets.
 _REWRITING: Final = ("nat", "load_balancer", "vpn", "nginx_cache")
@@ -43,7 +40,7 @@ class Function:
     Args:
         name: of the NF, and the end of a new chain's name.
         title: of a new chain.
-        protocols: the only ones that it acts on; empty for all.
+        is_shared: its settings suit any network, so one instance serves them all.
         role: a further role for the machine that runs it.
     """
 
@@ -51,7 +48,7 @@ class Function:
     name: str
     title: str
     params: Mapping[str, Any]
-    protocols: Collection[str] = ()
+    is_shared: bool = False
     role: str = ""
 
 
@@ -75,11 +72,19 @@ def rule_at(chain: Chain, prefixes: Mapping[str, Sequence[str]]) -> Rule:
         chain.name,
         definition["match"],
         definition["priority"],
-        chain.path or PATH_MAX + 1,
+        chain.path or 0,
         is_managed=managed is not None,
-        is_stacked=managed is not None and not managed.skips_site_chain,
+        skips_site_chain=managed is not None and managed.skips_site_chain,
+        skips=definition["skips"],
+        copy_of=definition["copy_of"],
         site_networks=prefixes,
     )
+
+
+def insertion_index(nfs: Sequence[NfJson]) -> int:
+    """Return the last place in a chain at which a function sees the hosts' own addresses and packets."""
+    implementations = implementations_by_type()
+    return next((at for at, nf in enumerate(nfs) if implementations[nf["type"]] in _REWRITING), len(nfs))
 
 
 class Insertion:
@@ -107,7 +112,11 @@ class Insertion:
         self._prefixes = network_prefixes(gateway)
         self._wanted = self._rule_for(self._networks)
         rules = {row: rule_at(row, self._prefixes) for row in chains_at(gateway)}
-        self._rules = {row: rule for row, rule in rules.items() if not rule.is_stacked}
+        self._stack = Stack(rules.values())
+        self._rules = {row: rule for row, rule in rules.items() if not rule.is_managed}
+        # The definitions as they shall be, and by network, or "" for all, the traffic that still lacks the function.
+        self._drafts = {row: deepcopy(definition_of(row)) for row in self._rules}
+        self._lacking = {name: self._rule_for([name]) for name in self._networks} or {"": self._wanted}
         self.notices: list[str] = []
 
     def edits(self) -> list[Edit]:
@@ -117,16 +126,13 @@ class Insertion:
             InvalidInputError: the function cannot be added without changing what a chain does now.
         """
         edits = [*self._roles(), *self._attachment()]
-        for chain, rule in self._rules.items():
-            protocols = self._function.protocols
-            is_relevant = not protocols or rule.match.get("proto") in (None, *protocols)
-            if not (is_relevant and rule.meets(self._wanted)):
-                continue
-            if rule.is_managed:
-                self.notices.append(f"Traffic of the managed chain {chain} skips the new function.")
-            else:
-                edits.append(self._extension(chain, rule))
-        return [*edits, *self._new_chain()]
+        for rule in self._stack.rules:
+            if rule.skips_site_chain and rule.meets(self._wanted):
+                self.notices.append(f"Traffic of the managed chain {rule.chain} skips the new function.")
+        self._update_copies()
+        if self._lacking and not (self._widen_copy() or self._join_chain()):
+            edits.append(self._new_chain())
+        return [*edits, *self._changed_chains()]
 
     def _rule_for(self, networks: Sequence[str]) -> Rule:
         return Rule("", {"networks": networks} if networks else {}, 0, 0, site_networks=self._prefixes)
@@ -152,7 +158,6 @@ class Insertion:
                 "mode": AttachmentMode.ROUTED.value,
                 "lan_interface": min(interfaces.values()),
                 "wan_interface": "",
-                "covers_all_networks": True,
                 "on_failure": self._on_failure,
             }
             yield Edit("chains.attachment_points", point.pk, values)
@@ -175,80 +180,134 @@ class Insertion:
             }
         yield Edit("chains.attachment_points", point.pk, {"device": gateway.name, **values})
 
-    def _extension(self, chain: Chain, rule: Rule) -> Edit:
-        require_live(chain)
-        before = definition_of(chain)
-        nfs = self._with_function(chain, [] if self._wanted.covers(rule) else self._networks)
-        values: dict[str, Any] = {"nfs": nfs, "deployed": True}
-        if self._would_take_inbound(rule, before, definition_parse({**before, "nfs": nfs})):
-            values["is_one_way"] = True
-            self.notices.append(
-                f"The chain {chain} stays one way, so that connections from outside keep their chain. "
-                f"Its {self._function.name} sees only outbound packets."
+    def _copies(self) -> Iterator[tuple[Chain, NfJson]]:
+        """Yield the functions of this type that some of the wanted traffic passes."""
+        for chain, rule in self._rules.items():
+            for nf in self._drafts[chain]["nfs"] if rule.meets(self._wanted) else ():
+                scope = self._rule_for(nf["params"].get("networks", ()))
+                if (
+                    nf["type"] == self._function.type
+                    and not nf["params"].get("sources")
+                    and scope.meets(self._wanted)
+                ):
+                    yield chain, nf
+
+    def _reaches(self, chain: Chain, traffic: Rule, unless: Collection[str] = ()) -> bool:
+        """Whether all of some traffic passes a chain, or skips it for one of the chains ``unless``."""
+        rule = self._rules[chain]
+        skipping = (one for one in self._stack.skipping(rule) if not one.is_managed)
+        return rule.covers(traffic) and not any(
+            one.meets(traffic) for one in skipping if one.chain not in unless
+        )
+
+    def _update_copies(self) -> None:
+        """Give the new settings to the functions that the traffic passes, where that harms no other network."""
+        function, copies = self._function, list(self._copies())
+        holders = [
+            chain.name for chain, nf in copies if function.is_shared and not nf["params"].get("networks")
+        ]
+        for chain, nf in copies:
+            scope, merged = (
+                self._rule_for(nf["params"].get("networks", ())),
+                _merged(nf["params"], function.params),
             )
-        if origin := before["copy_of"]:
-            self.notices.append(f"The next rollout of {origin} removes the function from its copy {chain}.")
-        return Edit("chains.chains", chain.pk, values)
+            served = [
+                name
+                for name, part in self._lacking.items()
+                if scope.covers(part) and self._reaches(chain, part, holders)
+            ]
+            is_within = self._wanted.covers(scope) or self._wanted.covers(self._rules[chain])
+            if not (function.is_shared or (served and (is_within or merged == nf["params"]))):
+                continue
+            if merged != nf["params"] and not is_within:
+                self.notices.append(
+                    f"The new settings of {nf['name']} apply to all its traffic in the chain {chain}."
+                )
+            nf["params"] = merged
+            self._lacking = {name: part for name, part in self._lacking.items() if name not in served}
 
-    def _with_function(self, chain: Chain, networks: Sequence[str]) -> list[Any]:
-        """Return a chain's NFs with the function for some networks. One that is there for the same ones grows."""
-        function, nfs = self._function, deepcopy(definition_of(chain)["nfs"])
-        for nf in nfs:
-            params = nf["params"]
+    def _widen_copy(self) -> bool:
+        """Let a shared function that serves some networks serve the others too; return whether one can."""
+        for chain, nf in self._copies() if self._function.is_shared else ():
+            draft, own = self._drafts[chain], nf["params"].get("networks")
+            if own and all(self._reaches(chain, part) for part in self._lacking.values()):
+                nf["params"]["networks"] = sorted({*own, *self._lacking}) if self._networks else []
+                return True
+            is_alone = len(draft["nfs"]) == 1 and not (own or draft["skips"] or draft["is_one_way"])
             if (
-                nf["type"] == function.type
-                and params.get("networks", []) == networks
-                and not params.get("sources")
+                is_alone
+                and draft["match"].keys() == {"networks"}
+                and not self._stack.skipping(self._rules[chain])
             ):
-                nf["params"] = _merged(params, function.params)
-                return list(nfs)
-        implementations = implementations_by_type()
-        at = next((at for at, nf in enumerate(nfs) if implementations[nf["type"]] in _REWRITING), len(nfs))
-        added = {
-            "name": _unused(function.name, {nf["name"] for nf in nfs}),
-            "type": function.type,
-            "params": {**function.params, **({"networks": networks} if networks else {})},
-        }
-        return [*nfs[:at], added, *nfs[at:]]
+                networks = sorted({*draft["match"]["networks"], *self._lacking})
+                draft["match"] = {"networks": networks} if self._networks else {}
+                return True
+        return False
 
-    def _would_take_inbound(self, rule: Rule, before: Definition, after: Definition) -> bool:
-        """Whether a chain would gain a return path, and with it the inbound connections of a chain below it."""
-        below = [
-            chain for chain, other in self._rules.items() if other.rank > rule.rank and other.meets(rule)
-        ]
-        is_gaining = _has_return_path(after) and not _has_return_path(before)
-        return is_gaining and any(_has_return_path(definition_of(chain)) for chain in below)
+    def _join_chain(self) -> bool:
+        """Add the function to a chain that all the remaining traffic passes; return whether there is one."""
+        function, networks = self._function, list(filter(None, self._lacking))
+        if self._partial_copies():
+            return False
+        for chain, draft in self._drafts.items():
+            # With a return path, a chain that skips another one would take connections from outside away from it.
+            is_fixed = (
+                draft["copy_of"] or draft["is_one_way"] or draft["skips"] or deployment_state(chain) is None
+            )
+            if is_fixed or not all(self._reaches(chain, part) for part in self._lacking.values()):
+                continue
+            scope = {} if self._rule_for(networks).covers(self._rules[chain]) else {"networks": networks}
+            added: Any = {
+                "name": unused_name(function.name, {nf["name"] for nf in draft["nfs"]}),
+                "type": function.type,
+                "params": {**function.params, **scope},
+            }
+            draft["nfs"].insert(insertion_index(draft["nfs"]), added)
+            return True
+        return False
 
-    def _new_chain(self) -> Iterator[Edit]:
-        parts = {name: self._rule_for([name]) for name in self._networks} or {"": self._wanted}
-        rest = [
-            name for name, part in parts.items() if not any(one.covers(part) for one in self._rules.values())
+    def _partial_copies(self) -> list[Chain]:
+        """Return the chains that pass a part of the remaining traffic through the shared function."""
+        return [
+            chain
+            for chain, nf in (self._copies() if self._function.is_shared else ())
+            if not nf["params"].get("networks")
+            and not self._stack.skipping(self._rules[chain])
+            and any(self._rules[chain].meets(part) for part in self._lacking.values())
         ]
-        if not rest:
-            return
-        priority = min([0, *(rule.priority for rule in self._rules.values())]) - 1
-        if priority < PRIORITY_MIN:
-            limit = f"A chain at {self._gateway} has the priority {PRIORITY_MIN}. Raise it, so that one fits below."
-            raise InvalidInputError("", limit)
+
+    def _new_chain(self) -> Edit:
         function, site = self._function, self._gateway.site
-        name = _unused(f"{slugify(site.name.replace('_', '-'))[:40]}-{function.name}", self._taken_names)
+        stem = f"{slugify(site.name.replace('_', '-'))[:40]}-{function.name}"
+        # An earlier chain of that name may have been deleted, and still be skipped.
+        skipped = {name for draft in self._drafts.values() for name in draft["skips"]}
+        name = unused_name(stem, self._taken_names | skipped)
         self._taken_names.add(name)
+        for chain in dict.fromkeys(self._partial_copies()):
+            self._drafts[chain]["skips"].append(name)
+            self.notices.append(f"The chain {chain} has this function already, so its traffic skips {name}.")
         values = {
             "name": name,
             "title": f"{function.title} at {site}"[:200],
             "attachment": self._gateway.name,
-            "match": {"networks": rest} if self._networks else {},
-            "priority": priority,
+            "match": {"networks": list(self._lacking)} if self._networks else {},
             "rate_pps": RATE_PPS,
             "replan": "off",
             "nfs": [{"name": function.name, "type": function.type, "params": dict(function.params)}],
             "deployed": True,
         }
-        yield Edit("chains.chains", None, values)
+        return Edit("chains.chains", None, values)
 
-
-def _has_return_path(definition: Definition) -> bool:
-    return bool(functions_back(engine_chain(definition, types_of(definition))))
+    def _changed_chains(self) -> Iterator[Edit]:
+        for chain, draft in self._drafts.items():
+            before = dict(definition_of(chain))
+            if values := {name: value for name, value in draft.items() if value != before[name]}:
+                require_live(chain)
+                if origin := draft["copy_of"]:
+                    self.notices.append(
+                        f"The next rollout of {origin} undoes this change in its copy {chain}."
+                    )
+                yield Edit("chains.chains", chain.pk, {**values, "deployed": True})
 
 
 def _merged(params: Mapping[str, Any], added: Mapping[str, Any]) -> dict[str, Any]:
@@ -265,6 +324,7 @@ def _merged(params: Mapping[str, Any], added: Mapping[str, Any]) -> dict[str, An
     return merged
 
 
-def _unused(name: str, taken: Collection[str]) -> str:
+def unused_name(name: str, taken: Collection[str]) -> str:
+    """Return a name, with a number if it is taken."""
     names = (name if number == 1 else f"{name}-{number}" for number in count(1))
     return next(each for each in names if each not in taken)

@@ -54,7 +54,7 @@ def managed_ensure(
             raise StateConflictError(f"chain {name} already exists and is not managed by {owner}")
         Chain.objects.filter(name=name).exclude(implied_params=[]).update(implied_params=[])
         if row and row.skips_site_chain != skips_site_chain:
-            _skipping_set(row, definition, skips_site_chain)
+            _skipping_set(row, skips_site_chain)
         if row and row.plan_id and not row.error and _is_same(row.chain, definition):
             return
         if row and row.error and _revert(row, definition, actor):
@@ -74,12 +74,8 @@ def managed_ensure(
         _advance(ManagedChain.objects.update_or_create(chain=chain, defaults=goal)[0])
 
 
-def _skipping_set(row: ManagedChain, definition: Definition, skips_site_chain: bool) -> None:
+def _skipping_set(row: ManagedChain, skips_site_chain: bool) -> None:
     """Change whether a chain skips the site's chain. That needs no plan, only a new spec for the classifier."""
-    if skips_site_chain:
-        place = Place(definition, classifier_for(definition), skips_site_chain=True)
-        if conflict := place.match_conflict():
-            raise StateConflictError(f"{row.chain.name} cannot skip the site's chain: {conflict.witness}")
     row.skips_site_chain = skips_site_chain
     row.save(update_fields=["skips_site_chain"])
     devices_follow(row.chain)

@@ -50,7 +50,7 @@ class Place:
         *,
         skips_site_chain: bool = False,
     ) -> None:
-        self._is_stacked = not skips_site_chain
+        self._skips_site_chain = skips_site_chain
         name = definition["name"]
         self._classifier = classifier
         self._chain = with_excluded_servers(chain_to_plan(definition), servers_lacking())
@@ -87,19 +87,19 @@ class Place:
             return Infeasible("device", f"No chain server of {device.name} is available.")
         if chain_count >= CHAINS_MAX:
             return Infeasible("device", f"{device.name} already has {chain_count} chains.")
-        return self.match_conflict()
+        return self._match_conflict()
 
-    def match_conflict(self) -> Infeasible | None:
-        """Return the conflict with a chain that would take some of the traffic instead of this one."""
+    def _match_conflict(self) -> Infeasible | None:
+        """Return the conflict with a managed chain that has some of the traffic already."""
         name = self._classifier.name
         for rule in self._overlapping:
-            if rule.is_managed or (not self._is_stacked and rule.priority >= self._rule.priority):
+            if rule.is_managed:
                 reason = f"Chain {rule.chain} already takes some of this traffic at {name}."
                 return Infeasible("match", reason)
         return None
 
     def _warnings(self) -> list[str]:
-        if self._is_stacked:
+        if not self._skips_site_chain:
             return []
         return sorted({f"This traffic will bypass chain {rule.chain}." for rule in self._overlapping})
 

@@ -58,7 +58,7 @@ WHAT_IF_NFS_MAX = 12
 # Of 256 buckets: fewer are no reason for another plan.
 MOVED_MIN = 16
 # Of a chain: what the planner does not look at, and devices get with the plan.
-FOR_DEVICES = ("match", "priority", "keeps_awake", "attachment")
+FOR_DEVICES = ("match", "priority", "skips", "keeps_awake", "attachment")
 
 
 def plan_what_if(*, definition: Definition, servers: list[ServerJson] | None = None) -> dict[str, Any]:

@@ -11,16 +11,14 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.home_networks import home_net_schemas
 from apps.chains.mapping import named_networks, networks_at, planned_chain
 from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, NfType
-from apps.chains.selectors.hidden_sources import hidden_source_warnings
 from apps.chains.services.alarms import key_of
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.inventory.desired_states import devices_mark
-from nfvportal.portal.inventory.models import Device
 
-KINDS: Final = ("chains.runs_routed", "chains.network_missing", "chains.sources_hidden")
-RUNS_ROUTED, NETWORK_MISSING, SOURCES_HIDDEN = KINDS
+KINDS: Final = ("chains.runs_routed", "chains.network_missing")
+RUNS_ROUTED, NETWORK_MISSING = KINDS
 LIVE: Final = Deployment.objects.filter(is_active=True)
 TRANSPARENT: Final = AttachmentPoint.objects.filter(
     mode=AttachmentMode.TRANSPARENT, device__roles__contains=[CLASSIFIER_ROLE]
@@ -41,7 +39,7 @@ def naming_networks(rows: QuerySet[Deployment] = LIVE) -> Iterator[tuple[Deploym
 def settings_check() -> None:
     """Report the causes that last, and clear the others."""
     _servers_mark()
-    lasting = {*_report_modes(), *_report_networks(), *_report_translations()}
+    lasting = {*_report_modes(), *_report_networks()}
     for kind, key in Alarm.objects.filter(kind__in=KINDS, lasts=True).values_list("kind", "key"):
         if (kind, key) not in lasting:
             alarm_clear(kind=kind, key=key)
@@ -74,18 +72,3 @@ def _report_networks() -> Iterator[tuple[str, str]]:
             )
             alarm_report(kind=NETWORK_MISSING, key=key, subject=name, words=words, data={"chain": name})
             yield NETWORK_MISSING, key
-
-
-def _report_translations() -> Iterator[tuple[str, str]]:
-    for slug in NfType.objects.filter(implementation="nat").values_list("slug", flat=True):
-        rows = LIVE.filter(plan__inputs__nfs__contains=[{"type": slug}]).select_related(
-            "chain__managed", "plan"
-        )
-        for row in rows:
-            gateway = Device.objects.filter(pk=row.device_ids[CLASSIFIER]).first()
-            if gateway and (words := ". ".join(hidden_source_warnings(row.plan, gateway))):
-                name, key = row.chain.name, key_of(row.chain)
-                alarm_report(
-                    kind=SOURCES_HIDDEN, key=key, subject=name, words=f"{words}.", data={"chain": name}
-                )
-                yield SOURCES_HIDDEN, key

@@ -80,7 +80,7 @@ def chain(request: HttpRequest, name: str) -> HttpResponse:
         "has_baseline": baseline_pair(row) is not None,
         **verdict_context(row),
         "managed": getattr(row, "managed", None),
-        "stacking": stacking_of(row) if hasattr(row, "managed") else None,
+        "stacking": stacking_of(row) if hasattr(row, "managed") or row.definition.get("skips") else None,
         "copy_of": row.definition.get("copy_of", ""),
         **_attachment_points(),
     }

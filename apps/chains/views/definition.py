@@ -55,6 +55,7 @@ def _facts(definition: Definition) -> dict[str, object]:
         "Protocol": match.get("proto") or "any",
         "Destination ports": ", ".join(map(str, match.get("dst_port", ()))) or "any",
         "Priority": definition["priority"],
+        "Skips chains": ", ".join(definition["skips"]) or "none",
         "Direction": "one way" if definition["is_one_way"] else "bidirectional",
         "Rate": packet_rate_text(definition["rate_pps"]),
         "p99 target": target_text(definition["slo_p99_ms"]),

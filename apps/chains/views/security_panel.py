@@ -1,4 +1,4 @@
-"""The chains of a site's Security tab, in the order of their precedence."""
+"""The chains of a site's Security tab, in the order in which traffic passes them, and what each network passes."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
@@ -10,13 +10,16 @@ from django.urls import reverse
 
 from apps.chains.coverage import coverage_of
 from apps.chains.engine.analysis.overlap import Rule
+from apps.chains.engine.analysis.stack import Stack
 from apps.chains.events import ChainRow
 from apps.chains.formats.definition import NfJson
 from apps.chains.mapping import definition_of, definition_shown
 from apps.chains.models import Chain
 from apps.chains.selectors import chain_rows
 from apps.chains.selectors.devices import devices_with_role
+from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import chains_for, last_failure, missing_preparation
+from apps.chains.selectors.stacking import live_rules
 from apps.chains.services.deployment_requests import (
     are_devices_connected,
     chains_with_state,
@@ -28,19 +31,22 @@ from apps.chains.specs import CLASSIFIER_ROLE, attachment_of
 from apps.chains.views.security_tasks import GATEWAY_ROLE
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.accounts.access import Role, has_role
+from nfvportal.portal.inventory.held import held_devices
 from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.inventory.site_networks import network_prefixes
 
 NAMES_SHOWN: Final = 3
 COLUMNS: Final = ("Chain", "State", "Applies to", "Functions")
+NETWORK_COLUMNS: Final = ("Network", "All traffic passes", "Some traffic passes", "Skips")
+NETWORK_NOTE: Final = "The functions that are live for connections from each network, with their chains."
 NOTE: Final = (
-    "A packet from the LAN takes the first chain that matches it, and then meets the rules below. "
+    "A packet from the LAN passes each chain that matches it, in this order, and then meets the rules below. "
     "A packet from outside meets the rules first."
 )
 
 
 def chains_panel(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
-    """Yield the panel, with the guided tasks where the site has a gateway."""
+    """Yield the chains, with the guided tasks where the site has a gateway, and then what each network passes."""
     classifiers = list(
         devices_with_role(CLASSIFIER_ROLE).filter(site=site).select_related("attachment_point")
     )
@@ -54,6 +60,21 @@ def chains_panel(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
         warning=f"These networks skip the chains: {', '.join(skipped)}." if skipped else "",
         actions=list(_actions(request, site, classifiers)),
     )
+    if rows := [row for each in classifiers for row in _network_rows(each)]:
+        held = ", ".join(each.name for each in held_devices(each.pk for each in classifiers))
+        warning = (
+            held and f"Until the agent of {held} is updated, a packet passes only one of the site's chains."
+        )
+        yield SitePanel("Protection by network", NETWORK_COLUMNS, rows, note=NETWORK_NOTE, warning=warning)
+
+
+def _network_rows(classifier: Device) -> Iterator[list[Cell]]:
+    for each in protection_of(classifier):
+        if not each.is_inspected:
+            yield [Cell(each.network), Cell("not inspected", state="degraded"), Cell(""), Cell("")]
+        else:
+            functions = (" → ".join(each.always) or "nothing", ", ".join(each.partly), ", ".join(each.never))
+            yield [Cell(each.network), *map(Cell, functions)]
 
 
 def _actions(request: HttpRequest, site: Site, classifiers: Sequence[Device]) -> Iterator[Cell]:
@@ -75,17 +96,19 @@ def _actions(request: HttpRequest, site: Site, classifiers: Sequence[Device]) ->
 def _rows(classifier: Device) -> Iterator[list[Cell]]:
     prefixes = network_prefixes(classifier)
     chains = list(chains_with_state().filter(chains_for(classifier)).select_related("managed"))
-    rules = [rule_at(chain, prefixes) for chain in chains]
-    ranked = sorted(
-        zip(chains, rules, chain_rows(chains), strict=True),
-        key=lambda each: (each[1].is_stacked, each[1].rank),
-    )
-    for chain, rule, row in ranked:
+    live = live_rules([classifier]).get(classifier, {})
+    stack = Stack(live.values())
+    places = {rule.chain: place for place, rule in enumerate(stack.rules)}
+    rows = zip(chains, chain_rows(chains), strict=True)
+    for chain, row in sorted(rows, key=lambda each: (places.get(each[0].name, len(places)), each[0].name)):
+        skipping = ", ".join(one.chain for one in stack.skipping(live[chain])) if chain in live else ""
         nfs = definition_shown(chain)["nfs"]
         yield [
             Cell(chain.title or chain.name, reverse("chain", args=[chain.name])),
             _state(chain, row),
-            Cell(_match_text(rule), detail="in addition to the chains above" if rule.is_stacked else ""),
+            Cell(
+                _match_text(rule_at(chain, prefixes)), detail=skipping and f"except the traffic of {skipping}"
+            ),
             Cell(" → ".join(nf["name"] for nf in nfs), detail=" ".join(filter(None, map(_summary, nfs)))),
         ]
 

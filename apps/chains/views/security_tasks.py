@@ -9,7 +9,8 @@ from django import forms
 from django.db.models import Q
 from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 
-from apps.chains.models import Chain, FailurePolicy, RuleSet
+from apps.chains.engine.programs.library import shipped_manifests
+from apps.chains.models import AttachmentPoint, Chain, FailurePolicy, RuleSet
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.services.insertion import Function, Insertion
 from apps.chains.services.unblocking import blocked_names, unblocking_edits
@@ -28,6 +29,7 @@ from nfvportal.portal.web.pages.form_layout import Step
 from nfvportal.portal.web.pages.widgets import ChoicesField, ListField, SuggestingInput, TextField
 
 GATEWAY_ROLE: Final = "wan.gateway"
+IPS: Final = "suricata_ips"
 GATEWAYS_MAX, SUGGESTIONS_MAX = 200, 500
 PUBLIC_RULES: Final = {
     "name": "et-open",
@@ -53,9 +55,10 @@ class SecurityTask(ChangeForm):
     on_failure = forms.ChoiceField(
         label="While a gateway's agent is down",
         choices=[
-            (FailurePolicy.OPEN, "Pass traffic unfiltered"),
             (FailurePolicy.CLOSED, "Block all traffic"),
+            (FailurePolicy.OPEN, "Pass traffic unfiltered"),
         ],
+        initial=AttachmentPoint._meta.get_field("on_failure").get_default,
         help_text="A gateway that has chains keeps its own setting.",
     )
 
@@ -140,7 +143,7 @@ class BlockWebsitesForm(SecurityTask):
     def function(self) -> Function:
         """Return the filter."""
         params = {"blocked": self.cleaned_data["websites"], "blocks_quic": True}
-        return Function("url_filter", "web-filter", "Blocked websites", params, protocols=("tcp", "udp"))
+        return Function("url_filter", "web-filter", "Blocked websites", params)
 
 
 class UnblockWebsitesForm(ChangeForm):
@@ -200,15 +203,15 @@ class IntrusionPreventionForm(SecurityTask):
         choices = {name: name for name in self._rule_sets}
         choices.setdefault(PUBLIC_RULES["name"], "Emerging Threats Open, downloaded daily")
         _choose(self.fields["rule_set"], choices)
+        self.fields["drop_severity"].initial = shipped_manifests()[IPS].checked({})["drop_severity"]
 
     def function(self) -> Function:
         """Return the IPS."""
         params = {
             "rule_sets": [self.cleaned_data["rule_set"]],
             "drop_severity": self.cleaned_data["drop_severity"],
-            "applies_to_open_flows": True,
         }
-        return Function("suricata_ips", "ips", "Intrusion prevention", params, role=SURICATA_ROLE)
+        return Function(IPS, "ips", "Intrusion prevention", params, is_shared=True, role=SURICATA_ROLE)
 
     def edits(self) -> list[Edit]:
         """Also add the public rule set, if it is new."""

@@ -26,8 +26,10 @@ from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.site_networks import denials_checked
 
 LanRow = LanNetwork | DhcpReservation | PortForward | LanSettings | ZonePolicy
+_DENYING: Final = ("blocked_hosts", "zone_policy")
 
 
 class Table(NamedTuple):
@@ -100,7 +102,9 @@ def lan_save(*, row: LanRow, fields: Mapping[str, Any], actor: Actor) -> LanRow:
         table.clean(row)
         fields_clean(row)
         after = _audited(row)
-        row.save(update_fields=[name for name in after if after[name] != before[name]] if before else None)
+        changed = [name for name in after if not before or after[name] != before[name]]
+        with denials_checked(_denying_gateways(row, changed)):
+            row.save(update_fields=changed if before else None)
         if isinstance(row, PortForward):
             forwards_check(row.gateway, row)
         if isinstance(row, LanSettings) and row.inbound_exceptions != (before or {}).get(
@@ -128,6 +132,15 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
         before = _audited(row)
         type(row).objects.filter(pk=row.pk).delete()
         _publish(row, before, None, actor)
+
+
+def _denying_gateways(row: LanRow, changed: list[str]) -> list[int]:
+    """Return the gateways at which a change may deny more sources."""
+    if isinstance(row, ZonePolicy) and row.pk and "rules" in changed:
+        return list(row.users.values_list("gateway", flat=True))
+    if isinstance(row, LanSettings) and any(getattr(row, name) for name in _DENYING if name in changed):
+        return [row.gateway_id]
+    return []
 
 
 def _lock(row: LanRow, fields: Mapping[str, Any]) -> None:

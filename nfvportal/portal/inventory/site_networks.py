@@ -1,11 +1,13 @@
 """Finds the site of an address, from the inventory's interfaces and the networks that apps know."""
 
 from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
 from pkgutil import resolve_name
 from typing import NamedTuple
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.inventory.models import Device, Interface
 
@@ -72,6 +74,22 @@ def denied_sources(device: Device) -> list[str]:
     """Return the addresses and prefixes that a device's own firewall denies as sources."""
     apps = (app for app in (*registry().manifests, *registry().dormant) if app.denied_sources)
     return sorted({each for app in apps for each in resolve_name(app.denied_sources)(device)})
+
+
+@contextmanager
+def denials_checked(device_ids: Collection[int]) -> Iterator[None]:
+    """Raise ``InvalidInputError`` if the body adds a denied source that another app translates first."""
+
+    def hidden() -> set[tuple[str, str, str]]:
+        apps = (app for app in registry().apps.values() if app.hidden_sources and device_ids)
+        return {each for app in apps for each in resolve_name(app.hidden_sources)(device_ids)}
+
+    before = hidden()
+    yield
+    if added := hidden() - before:
+        device, prefix, function = min(added)
+        limit = f"At {device}, {function} translates {prefix} before this could deny it."
+        raise InvalidInputError("", f"{limit} Name a network or MAC address instead.")
 
 
 def records_hosts(device: Device) -> bool:

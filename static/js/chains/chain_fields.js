@@ -53,6 +53,7 @@ function readPorts(words) {
 }
 
 const ports = typed(readPorts, { write: (/** @type {number[]} */ list) => list.join(", "), placeholder: "any" });
+const chainNames = typed((words) => words.split(/[\s,]+/).filter(Boolean), { write: (/** @type {string[]} */ list) => list.join(", "), placeholder: "none" });
 /** @param {() => string[]} names */
 const place = (names) => choice(() => [["", "automatic"], ...names().map((name) => /** @type {[string, string]} */ ([name, name]))]);
 const ATTACHMENT_POINTS = JSON.parse(document.getElementById("attachment-points")?.textContent ?? "[]");
@@ -81,7 +82,8 @@ export const CAPACITY_FIELDS = [
 
 /** @type {FieldRow[]} */
 export const ADVANCED_FIELDS = [
-  { path: "priority", label: "Priority", control: whole(-100, 100), help: "If several chains match, the highest priority wins, then the most specific match." },
+  { path: "priority", label: "Priority", control: whole(-100, 100), help: "Traffic passes each chain that matches it, the highest priority first. Chains with a NAT or proxy come last." },
+  { path: "skips", label: "Skips chains", control: chainNames, help: "This chain's traffic does not pass these chains, including their firewalls." },
   { path: "is_one_way", label: "One way", control: flag, help: "Return traffic bypasses the chain." },
   { path: "keeps_awake", label: "Busy polling", control: flag, help: "Lowers latency at low rates. Uses one core per device while traffic flows." },
   { path: "replan", label: "On drift", control: choice(() => Object.entries(REPLANS)) },

@@ -12,6 +12,7 @@ const CHAIN_FIELDS = [
   ["replan", "On drift", (draft) => draft.replan],
   ["fails_over", "Server failover", (draft) => draft.fails_over],
   ["priority", "Priority", (draft) => draft.priority],
+  ["skips", "Skips chains", (draft) => draft.skips],
   ["is_one_way", "One way", (draft) => draft.is_one_way],
   ["keeps_awake", "Busy polling", (draft) => draft.keeps_awake],
   ["instances", "Instances", (draft) => draft.instances],

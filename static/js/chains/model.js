@@ -6,7 +6,7 @@ export const PROTOCOLS = ["", "tcp", "udp", "icmp", "icmpv6", "ah", "esp", "gre"
 export const REPLANS = { off: "do nothing", propose: "propose a new plan", apply: "plan and apply" };
 const HISTORY_LIMIT = 200;
 
-const DEFAULTS = { rate_pps: 10000, packet_bytes: 724, slo_p99_ms: null, replan: "propose", fails_over: true, priority: 0, is_one_way: false, keeps_awake: false, instances: 1 };
+const DEFAULTS = { rate_pps: 10000, packet_bytes: 724, slo_p99_ms: null, replan: "propose", fails_over: true, priority: 0, skips: [], is_one_way: false, keeps_awake: false, instances: 1 };
 const NF_KEYS = ["name", "type", "params", "service", "pinned_server", "is_state_advisory", "is_mptcp_aware"];
 
 const copyOf = (value) => (value === undefined ? null : JSON.parse(JSON.stringify(value)));
@@ -48,6 +48,7 @@ export function draftOf(chain = {}) {
     replan: chain.replan ?? DEFAULTS.replan,
     fails_over: chain.fails_over ?? DEFAULTS.fails_over,
     priority: chain.priority ?? DEFAULTS.priority,
+    skips: copyOf(chain.skips ?? DEFAULTS.skips),
     is_one_way: chain.is_one_way ?? DEFAULTS.is_one_way,
     keeps_awake: chain.keeps_awake ?? DEFAULTS.keeps_awake,
     instances: chain.instances ?? DEFAULTS.instances,

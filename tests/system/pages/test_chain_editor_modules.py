@@ -95,7 +95,7 @@ def test_draft_survives_the_way_to_the_api_and_back(page: Page) -> None:
     chain = {
         "name": "north", "title": "North", "match": {"src": "10.0.0.0/8", "dst_port": [80, 443]}, "rate_pps": 10.5,
         "packet_bytes": 700, "slo_p99_ms": 2.5, "replan": "off", "priority": 3, "is_one_way": True, "instances": 2,
-        "keeps_awake": True, "fails_over": False, "attachment": "box", "copy_of": "south",
+        "skips": ["edge"], "keeps_awake": True, "fails_over": False, "attachment": "box", "copy_of": "south",
         "nfs": [{"name": "fw", "type": "firewall", "params": {"rules": [{"a": None}]}, "pinned_server": "s1",
                  "is_state_advisory": True, "is_mptcp_aware": True,
                  "service": {"mean_us": 3, "scv": 0, "is_waiting": True}}],

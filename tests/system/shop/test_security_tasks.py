@@ -148,6 +148,9 @@ def test_guests_lose_a_website_and_the_ips_joins_an_existing_firewall(bed, branc
     add_firewall_and_rules(operator)
     block()
     revert = task(operator, branch, "Turn on intrusion prevention", rule_set="own")
+    count = {"match": {"networks": ["guests"]}, "nfs": [{"name": "count", "type": "monitor"}]}
+    operator.call("chains/chains", name="count", attachment=GATEWAY, rate_pps=500, **count)
+    operator.apply("count")
     assert_only_guests_are_filtered()
     for host in NETWORKS:
         assert (arrives(host, b"WORM"), arrives(host, b"harmless")) == (False, True)

@@ -35,7 +35,6 @@ from tests.support.chains import (
     runnable,
     server_columns,
 )
-from tests.support.devices import desired_spec
 
 pytestmark = pytest.mark.slow
 
@@ -138,23 +137,20 @@ def test_a_chain_that_is_removed_has_no_alarms(fabric: Devices) -> None:
 
 @pytest.mark.django_db
 def test_a_chain_whose_packets_all_go_elsewhere_is_told_before_and_after(fabric: Devices) -> None:
-    first = deployed(runnable("first"))
-    second = runnable("second", match={"src": "10.0.0.0/8"})
-    skips = "that traffic skips vpn, monitor, firewall, load-balancer of"
+    deployed(runnable("first", ("monitor", "firewall")))
+    second = runnable("second", ("monitor",), match={"src": "10.0.0.0/8"})
     assert overlaps_of(plan_of(second)) == [
-        f"second has precedence for traffic that also matches first; {skips} first"
+        "Traffic that matches both passes second, and then first; it is not offloaded"
     ]
-    third = runnable("third")
-    plan = plan_of(third)
-    assert overlaps_of(plan) == [f"first has precedence and matches all traffic of third; {skips} third"]
-    deployed(third, plan)
-    alarm = Alarm.objects.get(kind="chains.overshadowed", lasts=True)
-    assert (alarm.subject, "first has precedence" in alarm.words) == ("third", True)
-    urgent = chain_update(name="third", definition={**definition_of(third), "priority": 1}, actor=None)
+    urgent = runnable("third", ("monitor",), priority=1)
     deployed(urgent)
-    rules = desired_spec("dc-classifier", "chains.classifier")["rules"]
-    assert [rule["path"] for rule in rules] == [urgent.path, first.chain.path]
-    assert Alarm.objects.get(kind="chains.overshadowed", lasts=True).subject == "first"
+    assert not Alarm.objects.filter(kind="chains.overshadowed").exists()
+    urgent = chain_update(name="third", definition={**definition_of(urgent), "skips": ["first"]}, actor=None)
+    plan = plan_of(urgent)
+    assert overlaps_of(plan) == ["Traffic of third skips monitor, firewall of first"]
+    deployed(urgent, plan)
+    alarm = Alarm.objects.get(kind="chains.overshadowed", lasts=True)
+    assert (alarm.subject, alarm.words) == ("first", "third matches all its traffic, and is set to skip it.")
     removal_begin(chain=urgent, actor=None)
     removal_finish(Deployment.objects.get(chain=urgent, status="live"))
     assert not Alarm.objects.filter(kind="chains.overshadowed", lasts=True).exists()

@@ -88,19 +88,22 @@ def test_the_classifier_s_real_state_counts(classifier):
     assert (entry["interface"], subjects(entry, "chain", "route")) == ("wan0", [("chain", "edge")])
 
 
-def test_a_stacked_chain_runs_after_the_site_s_chain_and_before_it_on_the_way_back(classifier):
-    site, stacked = deploy("edge", ("firewall",)), deploy("slice", ("firewall",), match={"proto": "tcp"})
-    spec = classifier_spec(classifier)
-    rules = {
-        key: [row | {"is_stacked": row["path"] & 0xFFFF == stacked.chain.path} for row in spec[key]]
-        for key in ("rules", "return_rules")
-    }
-    names = [("chain", site.chain.name), ("chain", stacked.chain.name)]
-    assert subjects(explain(classifier, WEB, **rules)[0], "chain") == names
-    assert (
-        subjects(explain(classifier, replace(INBOUND, destination_port=80), **rules)[0], "chain")
-        == names[::-1]
-    )
+def test_a_packet_passes_each_chain_with_the_nat_last_and_in_reverse_from_outside(classifier):
+    deploy("edge", ("firewall", "nat"), priority=9)
+    deploy("web", ("firewall",), match={"proto": "tcp"})
+    entry, _ = explain(classifier, WEB)
+    assert subjects(entry, "chain", "nat") == [("chain", "web"), ("chain", "edge"), ("nat", "203.0.113.5")]
+    entry, _ = explain(classifier, replace(INBOUND, destination_port=80))
+    assert subjects(entry, "chain") == [("chain", "edge"), ("chain", "web")]
+
+
+def test_a_chain_without_a_return_path_skips_another_only_from_the_lan(classifier):
+    deploy("edge", ("firewall",))
+    deploy("count", ("monitor",), skips=["edge"], is_one_way=True)
+    entry, _ = explain(classifier, replace(WEB, destination_port=23))
+    assert (entry["verdict"], subjects(entry, "chain")) == ("forwarded", [("chain", "count")])
+    assert "Skips chain edge, because it also matches count" in str(entry["steps"])
+    assert explain(classifier, INBOUND)[0]["verdict"] == "dropped"
 
 
 def test_a_transparent_classifier_infers_the_direction_from_the_site_s_networks(classifier):

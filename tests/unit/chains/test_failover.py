@@ -200,7 +200,7 @@ def test_a_pinned_nf_blocks_the_failover_until_its_server_is_back():
 
 
 def test_chains_share_the_remaining_capacity_and_wait_for_more():
-    rows = [live(name) for name in ("a", "b")]
+    rows = [live("a", match={"proto": "tcp"}), live("b", match={"proto": "udp"})]
     for row in rows:
         nfs = [{**nf, "service": {**nf["service"], "mean_us": 300}} for nf in row.plan.inputs["nfs"]]
         Plan.objects.filter(pk=row.plan_id).update(inputs={**row.plan.inputs, "nfs": nfs})

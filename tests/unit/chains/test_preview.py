@@ -66,8 +66,8 @@ def test_a_changed_secret_is_named_but_not_shown(preview):
 
 def test_skipped_functions_of_other_chains_are_named(preview):
     deployed(runnable("site", ("firewall",)))
-    page = preview(plan_of(runnable("guests", ("monitor",), match={"src": "10.1.0.0/16"}, priority=5)))
-    assert "that traffic skips firewall of site" in page
+    page = preview(plan_of(runnable("guests", ("monitor",), match={"src": "10.1.0.0/16"}, skips=["site"])))
+    assert "Traffic of guests skips firewall of site" in page
 
 
 def test_an_older_plan_is_marked(preview):

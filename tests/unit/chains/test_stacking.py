@@ -1,13 +1,15 @@
-"""A managed chain runs after the site's chain, unless it asks to skip it."""
+"""Traffic passes each chain that matches it, a managed one last, unless a chain is set to skip another."""
 
 import pytest
 
 from apps.chains.formats.device_spec import parse_classifier_spec
+from apps.chains.mapping import definition_of
 from apps.chains.models import Chain
 from apps.chains.selectors import overlaps_of
+from apps.chains.services.chains import chain_update
 from apps.chains.tasks import reconcile
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
-from nfvportal.portal.interfaces.contract import StateConflictError
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.models import DesiredState
 from nfvportal.portal.jobs.models import Job
@@ -32,9 +34,11 @@ def classifier_spec():
     return DesiredState.objects.get(role="chains.classifier").spec
 
 
-def flags():
-    spec = classifier_spec()
-    return [[rule.get("is_stacked") for rule in spec[name]] for name in ("rules", "return_rules")]
+def layers():
+    """Return the chains that packets from the LAN meet, each with those that it skips."""
+    names = dict(Chain.objects.values_list("path", "name"))
+    rules = parse_classifier_spec(classifier_spec()).rules
+    return [(names[rule.path], *(names[path] for path in rule.skips)) for rule in rules]
 
 
 def alarms():
@@ -51,13 +55,12 @@ def test_only_the_flag_decides_whether_the_sites_chain_is_skipped(box, admin_cli
     deployed(runnable("other", ("monitor",), match={"dst": "10.3.0.0/24"}))
     assert places()[0]["warnings"] == []
     row = managed_live()
-    assert (flags(), relation()) == ([[True, None, None], [True, None]], (["site"], []))
-    assert [rule.is_stacked for rule in parse_classifier_spec(classifier_spec()).rules].count(True) == 1
+    assert (layers(), relation()) == ([("other",), ("site",), ("c1",)], (["site"], []))
     assert overlaps_of(row.plan) == []
     assert "runs after the site's chain" in admin_client.get("/chains/c1/").text
 
     assert ensure(functions=FIREWALL, skips_site_chain=True) == "live"
-    assert (flags(), relation()) == ([[None] * 3, [None] * 2], ([], ["site"]))
+    assert (layers(), relation()) == ([("other",), ("site",), ("c1", "site")], ([], ["site"]))
     assert (Job.objects.count(), alarms()) == (1, {})
     assert "as its owner requested" in admin_client.get("/chains/c1/").text
     ensure(functions=FIREWALL)
@@ -72,12 +75,37 @@ def test_a_site_chain_of_any_priority_neither_blocks_nor_shadows(box, priority):
     assert places(chain="rival")[0]["resource"] == "match"
 
 
-def test_a_chain_cannot_skip_a_site_chain_that_outranks_it(box):
-    deployed(runnable("site", ("firewall",), priority=50))
-    managed_live()
-    assert places(skips_site_chain=True)[0]["resource"] == "match"
-    with pytest.raises(StateConflictError, match="cannot skip"):
-        ensure(functions=FIREWALL, skips_site_chain=True)
+def test_a_managed_chain_can_skip_a_site_chain_of_any_priority(box):
+    deployed(runnable("site", ("firewall",), priority=60))
+    managed_live(skips_site_chain=True)
+    assert layers() == [("site",), ("c1", "site")]
+
+
+def test_a_second_chain_leaves_the_first_in_force_until_it_is_applied_with_a_skip(box, admin_client):
+    deployed(runnable("ips", ("ips",), priority=-1))
+    count = runnable("count", ("monitor",), match={"src": "10.1.0.0/16"})
+    deployed(count)
+    count = chain_update(name="count", definition={**definition_of(count), "skips": ["ips"]}, actor=None)
+    assert layers() == [("count",), ("ips",)]
+    deployed(count)
+    assert layers() == [("count", "ips"), ("ips",)]
+    assert "Its traffic bypasses the site's chain" in admin_client.get("/chains/count/").text
+
+
+def test_a_translating_chain_yields_the_replies_of_chains_that_it_does_not_cover(box):
+    deployed(runnable("shop", ("load_balancer",), match={"proto": "tcp"}))
+    deployed(runnable("web", ("firewall",), match={"proto": "tcp", "dst_port": [80]}))
+    other = deployed(runnable("all", ("firewall",)))
+    rules = parse_classifier_spec(classifier_spec()).return_rules
+    assert {rule.yields_to for rule in rules} == {(), (other.chain.path,)}
+
+
+def test_two_chains_cannot_translate_the_same_traffic(box):
+    deployed(runnable("edge", ("firewall", "nat")))
+    with pytest.raises(InvalidInputError, match="both translate addresses"):
+        deployed(runnable("balance", ("load_balancer",)))
+    deployed(runnable("direct", ("load_balancer",), skips=["edge"], priority=9))
+    assert layers() == [("edge",), ("direct", "edge")]
 
 
 def test_queries_do_not_grow_with_the_chains(box, django_assert_num_queries):

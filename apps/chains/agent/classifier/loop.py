@@ -18,8 +18,6 @@ from apps.chains.agent.classifier.matching import (
     INGRESS,
     KNOWN_MAX,
     PathFlow,
-    Rules,
-    layers_of,
     try_switch,
 )
 from apps.chains.agent.classifier.neighbours import Resolver
@@ -31,7 +29,8 @@ from apps.chains.agent.shared.reports import OverflowShares, percentile
 from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.engine.packets.replies import too_big_frame
 from apps.chains.engine.plane.addresses import ChainAddress
-from apps.chains.engine.plane.return_path import direction_of
+from apps.chains.engine.plane.layers import layers_of, overtaken
+from apps.chains.engine.plane.return_path import direction_of, opposite_of
 from apps.chains.engine.plane.shim import HEADER_BYTES, Malformed, shim_decode
 from apps.chains.engine.streams.siblings import SiblingRoutes
 from apps.chains.formats.device_spec import ClassifierSpec, Trace, parse_classifier_spec
@@ -71,8 +70,7 @@ class ClassifierLoop:
         # Of both directions of a chain: connections and their routes.
         self._known: dict[int, SharedFlowTable[int]] = {}
         self._siblings: dict[int, SiblingRoutes] = {}
-        # By side, then by layer.
-        self._rules = self._next_rules = layers_of((), INGRESS), layers_of((), EGRESS)
+        self._layers = self._next_layers = layers_of((), ())
         self._sides: list[RingSocket | None] = [None, None]
         self._fragments = EarlyFragments(), EarlyFragments()
         self._trace: Trace | None = None
@@ -145,7 +143,7 @@ class ClassifierLoop:
         self.offload.attach(self._opened, is_wanted=is_wanted or self._steering.is_wanted)
         self._follow_ports()
         self._plane.frame_max = max(FRAME_MAX, min(self._fabric.frame_max - HEADER_BYTES, PACKET_MAX))
-        self._next_rules = layers_of(spec.rules, INGRESS), layers_of(spec.return_rules, EGRESS)
+        self._next_layers = layers_of(spec.rules, spec.return_rules)
         self._next_addresses = [one for one in spec.addresses if one.path in spec.active]
         returning = {path.path for path in spec.paths if path.is_return}
         self._plane.stepped, self._active = spec.stepped, spec.active
@@ -227,14 +225,21 @@ class ClassifierLoop:
 
     def _adopt_rules(self) -> None:
         """Follow the newest rules once no path waits: until then its packets must not pass by those under way."""
-        if self._is_settled and self._rules != self._next_rules:
+        if self._is_settled and self._layers != self._next_layers:
             self.offload.revoke()  # other paths may have offloaded flows while one was waiting
-            self._rules = self._next_rules
-            self._plane.follow(*zip(*self._rules, strict=True))
+            for path in self._overtaken():
+                self._flows[path].give_up(self._waiter.time_us(), 0)
+            self._layers = self._next_layers
+            self._plane.follow(self._layers)
         if self._is_settled and self._next_addresses is not None:
             self._plane.translate({one.path for one in self._next_addresses})
             self._resolver.follow(self._next_addresses, time.monotonic())
             self._next_addresses = None
+
+    def _overtaken(self) -> set[int]:
+        """Return the paths whose packets are lost when the order changes, because they would miss a chain."""
+        sides = map(overtaken, self._layers, self._next_layers)
+        return {path for paths in sides for path in paths if path in self._flows}
 
     def carry(self, within_s: float) -> bool:
         """Carry packets until the time is over or something else is to be done; return whether loops can, now."""
@@ -253,7 +258,7 @@ class ClassifierLoop:
             readable([self._fabric], 0.001)
         elif other is not None:
             for frame in self._plane.take_in(side, opened, other, self._fabric, now_us):
-                has_rules = self._rules[side][0].rules
+                has_rules = any(layer.matches for layer in self._layers[side])
                 for one in self._fragments[side].in_order(frame, now_us) if has_rules else [frame]:
                     self._take_in(side, one, now_us)
 
@@ -270,8 +275,7 @@ class ClassifierLoop:
         self._switch_empty()
 
     def _take_in(self, side: int, frame: bytes, now_us: int) -> None:
-        first, second = self._rules[side]
-        if path := self._active_path(first, frame) or self._active_path(second, frame):
+        if path := self._next_path(side, frame):
             self._enter(path, frame, now_us)
         elif not self._resolver.take(side, frame, time.monotonic()):
             self._plane.untouched += 1
@@ -318,26 +322,26 @@ class ClassifierLoop:
             self._plane.launch_on(route, frame, self._waiter.time_us(), flags, self._fabric)
 
     def _go_on(self, route: Route, frame: bytes, now_us: int) -> None:
-        """Send a packet that came out of a route onto its next segment or stage, its second path, or out."""
-        side = route.flow.side
+        """Send a packet that came out of a route onto its next segment or stage, its next path, or out."""
+        side, path = route.flow.side, route.run.spec.path
         if route.following:
             self._launch_on(route.following, frame)
         elif route.target >= FIRST_PORT:
             self._steering.sockets[route.target].send(frame)
-        elif any(route.run.spec.path == one for one, _ in self._rules[side][0].rules):
-            self._hand_on(side, frame, now_us)
         else:
-            self._pass(side, frame)
+            if path in self._plane.tracked:
+                self._plane.layers[side].note(frame, path)
+            self._hand_on(side, frame, path, now_us)
 
-    def _hand_on(self, side: int, frame: bytes, now_us: int) -> None:
-        """Send a packet that has passed the first layer onto its second path, or out."""
-        if path := self._active_path(self._rules[side][1], frame):
+    def _hand_on(self, side: int, frame: bytes, behind: int, now_us: int) -> None:
+        """Send a packet onto its next path behind another one, or out."""
+        if path := self._next_path(side, frame, behind):
             self._enter(path, frame, now_us)
         else:
             self._pass(side, frame)
 
     def _send_reply(self, route: Route, frame: bytes, now_us: int) -> None:
-        """Send an NF's reply back. One from the second layer is return traffic to the first, which may translate it."""
+        """Send an NF's reply back. It is return traffic to the earlier chains, which may translate it."""
         path, side = route.run.spec.path, route.flow.side
         # The sender may be a two-sided NF, or lie behind one.
         if ports := [one.port for one in route.run.spec.segments[: route.index] if one.port]:
@@ -349,21 +353,17 @@ class ClassifierLoop:
                 ):
                     self._launch_on(back, frame)
             return
-        second = self._rules[side][1]
-        if any(path == one for one, _ in second.rules):
-            earlier = next(layer for layer in self._rules[1 - side] if layer.is_stacked != second.is_stacked)
-            if first := self._active_path(earlier, frame):
-                self._enter(first, frame, now_us)
-                return
-        self._send(side, frame)
+        if earlier := self._next_path(1 - side, frame, opposite_of(path), is_reply=True):
+            self._enter(earlier, frame, now_us)
+        else:
+            self._send(side, frame)
 
-    def _active_path(self, rules: Rules, frame: bytes) -> int:
-        """Return the path of a frame in one layer; 0 if it has none, or that path is not deployed."""
-        path = rules.path_of(frame) if rules.rules else 0
-        if path in self._flows:
-            path = self._plane.tracker.path_of(frame, self._flows[path].side, path)
-        flow = self._flows.get(path)
-        return path if flow is not None and (flow.epoch or flow.wanted) else 0
+    def _next_path(self, side: int, frame: bytes, behind: int = 0, *, is_reply: bool = False) -> int:
+        """Return the first deployed path that takes a frame, of all or of those behind one; 0 if none does."""
+        for path in self._plane.layers[side].paths_of(frame, behind, is_reply=is_reply):
+            if (flow := self._flows.get(path)) and (flow.epoch or flow.wanted):
+                return path
+        return 0
 
     def _enter(self, path: int, frame: bytes, now_us: int) -> None:
         flow = self._flows[path]
@@ -457,15 +457,15 @@ class ClassifierLoop:
         before, flow.plan_epoch = flow.plan_epoch, self._active.get(path, 0)
         self._plane.hold()
         held, lost = len(flow.held), under_way - flow.in_flight
-        is_first_layer = any(path == one for one, _ in self._rules[flow.side][0].rules)
+        if flow.held and path in self._overtaken():
+            flow.counters["lost"] += held
+            flow.held.clear()
         while flow.held:
             frame, at_us = flow.held.popleft()
             if flow.epoch:
                 self._launch(path, flow, frame, at_us)
-            elif is_first_layer:
-                self._hand_on(flow.side, frame, now_us)
             else:
-                self._pass(flow.side, frame)
+                self._hand_on(flow.side, frame, path, now_us)
         self._adopt_rules()
         if flow.plan_epoch == before:  # only its form has changed
             return

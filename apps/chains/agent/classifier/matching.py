@@ -1,4 +1,4 @@
-"""The classifier's part: which packets take which path, their ids and times, and when an epoch may follow another.
+"""The classifier's part: the routes of packets, their ids and times, and when an epoch may follow another.
 
 Packets of a path come out in the order of their ids, and what was dropped comes out as a nil, so what is in flight is
 known exactly: ids given out, less the newest id that came back. A new epoch starts when nothing of the old one is in
@@ -6,22 +6,19 @@ flight any more; packets that arrive meanwhile wait. So each network function se
 """
 
 from collections import Counter, deque
-from collections.abc import Sequence
-from dataclasses import dataclass, field
 from operator import and_
 from socket import inet_aton
 from typing import Final
 from zlib import crc32
 
 from apps.chains.engine.nfs.connections import DNS_PORT, UDP_US
-from apps.chains.engine.nfs.flow_match import FlowMatch
 from apps.chains.engine.nfs.nat import part_of_port
 from apps.chains.engine.nfs.network_function import FlowFunction, reverse_key
-from apps.chains.engine.packets.packet import WITH_PORTS, Packet, parse
+from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import ACK, SYN, TCP, UDP
 from apps.chains.engine.streams.segments import Segment
 from apps.chains.engine.streams.siblings import SiblingRoutes
-from apps.chains.formats.device_spec import PathSpec, RuleSpec
+from apps.chains.formats.device_spec import PathSpec
 from nfvportal.datapath.plane.flow_table import SharedFlowTable, number_table
 
 # Where packets of a path come in: they leave by the other side.
@@ -166,48 +163,6 @@ class PathFlow:
                 route = self._siblings.route_of(segment.join_token) % route_count
         self.known.put(connection, self.now_s << ROUTE_BITS | route if "src_port" in split.by else route)
         return route
-
-
-@dataclass(frozen=True, slots=True)
-class Rules:
-    """Ordered rules; the first that takes a packet names its path.
-
-    Fragments take the path of their datagram's first one. Where a rule asks for ports that nobody can read, its path
-    gets the packet: a firewall there knows what to do, and nothing passes by it. What concerns the link takes none.
-    """
-
-    rules: Sequence[tuple[int, FlowMatch]]
-    is_stacked: bool = field(default=False, compare=False)
-    _ports: FlowFunction = field(default_factory=FlowFunction, compare=False)
-
-    def path_of(self, frame: bytes) -> int:
-        """Return the path of a frame; 0 for none. Complexity: O(rules)."""
-        packet = parse(frame)
-        if not packet.ip_version or packet.is_for_neighbours:
-            return 0
-        return self.path_of_flow(packet, *self._ports.flow_of(packet))
-
-    def path_of_flow(self, packet: Packet, key: bytes, has_ports: bool) -> int:
-        """Return the path of either direction of a packet's flow, by that direction's key."""
-        is_hidden = not has_ports and packet.proto in WITH_PORTS
-        for path, match in self.rules:
-            if match.has(packet.ip_version, key, has_ports):
-                return path
-            if is_hidden and match.has_ends(packet.ip_version, key):
-                return path
-        return 0
-
-
-def layers_of(rules: Sequence[RuleSpec], side: int) -> tuple[Rules, Rules]:
-    """Return the first and the second layer of a side's rules. The second is empty unless both have rules.
-
-    A packet takes at most one path of each layer, and is matched against the second as it left the first. The
-    stacked paths come second for packets from the LAN, and first for return traffic.
-    """
-    site = Rules(tuple((rule.path, rule.flow_match) for rule in rules if not rule.is_stacked))
-    managed = Rules(tuple((rule.path, rule.flow_match) for rule in rules if rule.is_stacked), is_stacked=True)
-    first, second = (site, managed) if side == INGRESS else (managed, site)
-    return (first, second) if first.rules else (second, first)
 
 
 def try_switch(flow: PathFlow, now_us: int, timeout_us: int) -> bool:

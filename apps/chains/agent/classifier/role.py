@@ -144,7 +144,6 @@ class Classifier(PlaneRole):
             "rules": spec.get("rules") or [],
             "return_rules": spec.get("return_rules") or [],
             "active": self._report.get("active", {}),
-            "tracks_replies": True,
         }
 
     async def preview(self, spec: Mapping[str, Any]) -> Mapping[str, object]:

@@ -10,7 +10,7 @@
    on one server run in chain order, because waking another process costs more than they do.
 4. The loop writes the next header and sends the frame (``exits.py``). A drop travels as a *nil*, so no merge waits
    for it. Small frames to one neighbour are bundled, if that neighbour announces support.
-5. Back at the classifier, the packet leaves, or takes a second path if a managed chain is stacked (``stacking.py``).
+5. Back at the classifier, the packet leaves, or takes the path of the next chain that matches (``stacking.py``).
    If a nil carries an NF's reply, the classifier sends that to the packet's sender (``replies.py``).
 
 Unusual packets are punted to the reference implementation in ``engine/nfs``, on the same flow tables and in order.

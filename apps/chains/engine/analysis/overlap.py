@@ -1,7 +1,8 @@
-"""What chains want of the same: packets, which go to the chain whose rule has the first rank, and public ports."""
+"""What chains want of the same: packets, and public ports. ``stack`` has what happens to shared packets."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from enum import IntEnum
 from ipaddress import ip_address, ip_network
 from itertools import combinations, product
 from typing import Any
@@ -9,13 +10,21 @@ from typing import Any
 from apps.chains.engine.nfs.nat import Nat
 
 
+class Rewriting(IntEnum):
+    """How much a chain hides from the chains behind it."""
+
+    NOTHING = 0
+    CONNECTIONS = 1  # a proxy or a bridge may end them, and respond itself
+    ADDRESSES = 2
+
+
 @dataclass(frozen=True, slots=True)
 class Rule:
     """Which packets a chain takes. ``match`` as in its definition; what it leaves out matches everything.
 
     Args:
-        is_stacked: it runs in addition to the chain of an unstacked rule, so it competes only with stacked rules.
         site_networks: name -> prefixes, if the match names networks.
+        skips: the site chains that it is set to skip, by their names or by ``copy_of``.
     """
 
     chain: str
@@ -23,8 +32,11 @@ class Rule:
     priority: int
     path: int
     is_managed: bool = False
-    is_stacked: bool = False
+    skips_site_chain: bool = False
     site_networks: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    skips: Sequence[str] = ()
+    copy_of: str = ""
+    rewrites: Rewriting = Rewriting.NOTHING
 
     @property
     def parts(self) -> list["Rule"]:
@@ -46,7 +58,7 @@ class Rule:
 
     @property
     def rank(self) -> tuple[int, int, int]:
-        """Its place: the highest priority first, then the most specific match, then the oldest chain."""
+        """Its place among its kind: the highest priority first, then the most specific match, then the oldest chain."""
         if "networks" in self.match and self.parts:
             return self.parts[0].rank
         bits = sum(ip_network(self.match[side]).prefixlen for side in ("src", "dst") if side in self.match)
@@ -80,14 +92,10 @@ class Rule:
             if name in other.match
         )
 
-    def words_beside(self, other: "Rule") -> str:
-        """Return who gets the packets that both match; empty where there are none, or both chains get them."""
-        if self.is_stacked != other.is_stacked or not self.meets(other):
-            return ""
-        first, second = sorted((self, other), key=lambda rule: rule.rank)
-        if first.covers(second):
-            return f"{first.chain} has precedence and matches all traffic of {second.chain}"
-        return f"{first.chain} has precedence for traffic that also matches {second.chain}"
+    def wants_to_skip(self, other: "Rule") -> bool:
+        """Whether it is set to skip another chain, with which it shares traffic."""
+        is_named = self.skips_site_chain or other.chain in self.skips or other.copy_of in self.skips
+        return is_named and not other.is_managed and other.chain != self.chain and self.meets(other)
 
 
 def ports_shared(mine: Mapping[str, Nat], others: Mapping[str, Nat]) -> list[str]:

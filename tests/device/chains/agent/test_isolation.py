@@ -40,7 +40,7 @@ def deploy(box, *chains):
     runs = [Run(one, in_sequence(one, SERVERS[0]), path=path) for path, one in enumerate(chains, 1)]
     rack, rules = (
         Rack(None, Path()),
-        [{"path": 1, "match": {"proto": "udp", "dst_port": HOSTILE_PORT}}, {"path": 2}],
+        [{"path": 1, "match": {"proto": "udp", "dst_port": HOSTILE_PORT}, "skips": [2]}, {"path": 2}],
     )
     box.want(rack.server_spec(SERVERS[0], runs) | {"fabric": "fabric1"}, "chains.server")
     box.want(

@@ -9,9 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from apps.chains.agent.classifier.fast.layer_table import LayerTable
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
+from apps.chains.agent.classifier.fast.tracking import ConnectionTracker
 from apps.chains.agent.classifier.loop import ClassifierLoop
-from apps.chains.agent.classifier.matching import PathFlow, Rules, try_switch
+from apps.chains.agent.classifier.matching import INGRESS, PathFlow, try_switch
 from apps.chains.agent.shared.plane import PlaneContext, Poller
 from apps.chains.agent.shared.runs import Device
 from apps.chains.engine.fields import Field
@@ -23,6 +25,7 @@ from apps.chains.engine.packets.packet import WITH_PORTS, Packet, parse
 from apps.chains.engine.packets.protocols import ICMPV6
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import CLASSIFIER
+from apps.chains.engine.plane.layers import Layer
 from apps.chains.engine.plane.shim import Shim, ShimFlag, shim_encode
 from apps.chains.formats.device_spec import parse_server_spec
 from tests.support.fake_ring import FakeRing
@@ -43,6 +46,17 @@ def match_of(**fields: Any) -> FlowMatch:
 
 
 RULES = [(path, match_of(**fields)) for path, fields in MATCHES.items()]
+
+
+class Rules:
+    """A layer for each rule."""
+
+    def __init__(self, rules):
+        layers = [Layer(path, (match,)) for path, match in rules]
+        self._table = LayerTable(layers, INGRESS, ConnectionTracker(), lambda path: path)
+
+    def path_of(self, frame):
+        return next(self._table.paths_of(frame), 0)
 
 
 def slowly(frame: bytes) -> int:

@@ -2,11 +2,13 @@
 
 import itertools
 import random
+from dataclasses import replace
 from functools import cache
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from apps.chains.engine.analysis.overlap import Rule, ports_shared
+from apps.chains.engine.analysis.overlap import Rewriting, Rule, ports_shared
+from apps.chains.engine.analysis.stack import Stack
 from apps.chains.engine.nfs.nat import Nat
 
 PREFIXES = ("10.0.0.0/8", "10.1.0.0/16", "10.1.2.0/24", "192.0.2.0/24", "2001:db8::/32", "2001:db8:1::/48")
@@ -77,9 +79,40 @@ def test_the_highest_priority_goes_first_then_the_most_specific_then_the_oldest(
     urgent, young = Rule("urgent", {}, 1, 3), Rule("young", {}, 0, 4)
     ranked = sorted((young, wide, narrow, urgent), key=lambda rule: rule.rank)
     assert [rule.chain for rule in ranked] == ["urgent", "narrow", "wide", "young"]
-    assert young.words_beside(wide) == "wide has precedence and matches all traffic of young"
-    assert wide.words_beside(narrow) == "narrow has precedence for traffic that also matches wide"
-    assert not Rule("six", {"dst": "2001:db8::/32"}, 0, 5).words_beside(narrow)
+
+
+def names(rules):
+    return [rule.chain for rule in rules]
+
+
+def test_chains_that_rewrite_come_late_whatever_their_priority() -> None:
+    rules = [
+        Rule("slice", {}, 50, 1, is_managed=True),
+        Rule("nat", {}, 9, 2, rewrites=Rewriting.ADDRESSES),
+        Rule("cache", {}, 5, 3, rewrites=Rewriting.CONNECTIONS),
+        Rule("ips", {}, -1, 4),
+    ]
+    assert names(Stack(rules).rules) == ["ips", "cache", "nat", "slice"]
+
+
+def test_two_translations_conflict_unless_one_skips_the_other_and_then_it_follows() -> None:
+    general = Rule("general", {}, 0, 1, rewrites=Rewriting.ADDRESSES)
+    guests = replace(general, chain="guests", match={"src": "10.2.0.0/24"})
+    assert [names(pair) for pair in Stack([general, guests]).conflicts()] == [["guests", "general"]]
+    stack = Stack([general, replace(guests, skips=["general"])])
+    assert (names(stack.rules), list(stack.conflicts())) == (["general", "guests"], [])
+
+
+def test_a_skip_also_names_the_copies_of_a_chain_and_is_void_in_a_cycle() -> None:
+    one, two = (
+        Rule("one", {}, 0, 1, skips=["origin"]),
+        Rule("two", {}, 0, 2, skips=["three"], copy_of="origin"),
+    )
+    three = Rule("three", {}, 0, 3)
+    stack = Stack([one, two, three])
+    assert [names(stack.skipped_by(rule)) for rule in stack.rules] == [["two"], ["three"], []]
+    stack = Stack([one, two, replace(three, skips=["one"])])
+    assert [stack.skipped_by(rule) for rule in stack.rules] == [[], [], []]
 
 
 def test_no_two_address_translations_hand_out_one_port() -> None:

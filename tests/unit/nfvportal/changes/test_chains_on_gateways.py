@@ -13,6 +13,7 @@ from apps.wan.models.lan import LanNetwork
 from nfvportal.agent.ports import RoutedPort
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.config.outcome import ConfigError
 from nfvportal.portal.config.renumbering import Renumbering
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.config.services import config_apply
@@ -103,24 +104,21 @@ def test_an_earlier_releases_file_with_a_bridge_loads_as_routed(gateway):
         assert (len(outcome.changes), AttachmentPoint.objects.get().mode) == (change_count, "routed")
 
 
-def test_a_plan_and_an_alarm_name_the_denied_hosts_that_a_nat_hides(attached):
-    chain = runnable("edge", ("nat",), attachment=GATEWAY, match={"src": "10.11.1.0/25"})
-    deployed(chain)
-    harmless = [
-        "deny network:lan to any",
-        "deny 10.11.1.200 to any",
-        "deny 0.0.0.0/0 to any",
-        "allow 10.11.1.7 to any",
-    ]
-    for rules, blocked, is_hidden in (
-        (["deny 10.11.1.7 to any"], [], True),
-        (harmless, [], False),
-        ([], ["10.11.1.7"], True),
-    ):
+@pytest.mark.parametrize(("rules", "blocked"), [(["deny 10.11.1.7 to any"], []), ([], ["10.11.1.7"])])
+def test_a_nat_and_a_denial_that_it_would_hide_exclude_each_other(attached, rules, blocked):
+    def deny(rules, blocked):
         settings = {"gateway": GATEWAY, "zone_policy": "shop", "blocked_hosts": blocked}
         apply({"wan.zone_policies": [{"name": "shop", "rules": rules}], "wan.lan_settings": [settings]})
-        assert ("no longer see 10.11.1.7/32 after nat" in str(overlaps_of(plan_of(chain)))) == is_hidden
-        assert lasting_alarms() == ["chains.sources_hidden"] * is_hidden
+
+    chain = runnable("edge", ("nat",), attachment=GATEWAY, match={"src": "10.11.1.0/25"})
+    deny(rules, blocked)
+    with pytest.raises(InvalidInputError, match=r"nat would hide 10\.11\.1\.7/32 from the zone rules"):
+        deployed(chain)
+    harmless = ["network:lan", "10.11.1.200", "0.0.0.0/0"]
+    deny([*(f"deny {source} to any" for source in harmless), "allow 10.11.1.7 to any"], [])
+    deployed(chain)
+    with pytest.raises(ConfigError, match=r"nat of the chain edge translates 10\.11\.1\.7/32"):
+        deny(rules, blocked)
 
 
 def test_the_agent_bridges_no_routed_port_and_inspects_a_network_before_its_spec_names_it():
@@ -137,12 +135,12 @@ def test_a_chain_follows_a_network_by_its_name(admin, attached):
         deployed(runnable("typo", ("monitor",), attachment=GATEWAY, match={"networks": "lam"}))
     deployed(runnable("edge", ("firewall",), attachment=GATEWAY))
     chain = runnable("web", ("monitor",), attachment=GATEWAY, match={"networks": ["LAN"]})
-    assert overlaps_of(plan_of(chain))[0].endswith("that traffic skips firewall of edge")
+    assert overlaps_of(plan_of(chain))[0].startswith("Traffic that matches both passes web, and then edge")
     deployed(chain)
     apply({"wan.networks": [LAN | {"address": "10.11.2.1/24", "address6": "fd00:2::1/64"}]})
     assert [rule["match"].get("src") for rule in classifier()["rules"]] == [
-        "fd00:2::/64",
         "10.11.2.0/24",
+        "fd00:2::/64",
         None,
     ]
     assert "Add this name to the chain web" in network_page(admin).send(name="staff").errors

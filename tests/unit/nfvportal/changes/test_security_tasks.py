@@ -9,6 +9,7 @@ from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.mapping import definition_of
 from apps.chains.models import AttachmentPoint, Chain, ChainDrop, DeploymentRequest, RuleSet, ServerReport
 from apps.chains.seeds import catalogue_seed
+from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import missing_preparation
 from apps.chains.services.telemetry import server_samples_ingest
 from apps.wan.models.history import DeniedConnection, LanHost
@@ -27,6 +28,8 @@ BLOCK, PREVENT = (f"/chains/tasks/{name}/?site=shop" for name in ("block-website
 GUESTS = {"gateway": GATEWAY, "name": "guests", "interface": "lan1", "address": "10.77.0.1/24"}
 FIREWALL = {"name": "wall", "type": "firewall", "params": {"default": "allow"}}
 NAT = {"name": "nat", "type": "nat", "params": {"inside": "10.0.0.0/8", "public": "203.0.113.5"}}
+IPS = {"name": "ips", "type": "suricata_ips", "params": {}}
+MONITOR = {"name": "count", "type": "monitor"}
 FILTER = {"name": "filter", "type": "url_filter", "params": {"blocked": ["old.test"]}}
 
 
@@ -90,7 +93,7 @@ def test_a_gateway_without_chains_gets_all_it_needs_and_a_revert_removes_it(admi
     )
     assert page.location.endswith("/security/")
     point, made = AttachmentPoint.objects.get(), chains()["shop-web-filter"]
-    assert (point.mode, point.covers_all_networks, point.on_failure) == ("routed", True, "open")
+    assert (point.mode, point.covers_all_networks, point.on_failure) == ("routed", True, "closed")
     assert made["match"] == {"networks": ["guests"]}
     assert made["nfs"][0]["params"] == {
         "blocked": ["www.games.test", "xn--bcher-kva.test"],
@@ -133,28 +136,86 @@ def test_a_wider_chain_is_extended_for_these_networks_only_and_before_its_nat(ad
     assert DeploymentRequest.objects.get().chain_version == Chain.objects.get().version
 
 
-def test_a_new_chain_takes_only_what_no_chain_took(admin):
+def test_narrower_chains_stay_as_they_are(admin):
     attach()
-    live("mail", FIREWALL, match={"proto": "tcp", "dst_port": [25]}, priority=-5)
-    live("pings", FIREWALL, match={"proto": "icmp"})
+    live("mail", FIREWALL, match={"proto": "tcp", "dst_port": [25]})
+    live("guest-web", FILTER, match={"networks": ["guests"]})
+    before = chains()
     FormPage(admin, BLOCK).save(websites="games.test")
-    assert (functions("mail"), functions("pings")) == (
-        [("firewall", None), ("url_filter", None)],
-        [("firewall", None)],
-    )
-    assert (chains()["shop-web-filter"]["match"], chains()["shop-web-filter"]["priority"]) == ({}, -6)
+    after = chains()
+    assert (after.pop("shop-web-filter")["match"], after) == ({}, before)
 
 
-def test_an_ips_does_not_take_inbound_connections_from_a_firewall(admin):
+def test_an_ips_that_the_traffic_passes_gets_the_settings_and_no_copy(admin):
     attach()
-    live("edge", FIREWALL)
-    live("guest-web", {**FILTER, "is_mptcp_aware": False}, match={"networks": ["guests"]})
-    page = FormPage(admin, PREVENT).send()
-    assert "guest-web stays one way" in page.text
+    live("edge", FIREWALL, IPS)
+    live("count", MONITOR, match={"networks": ["guests"]})
+    page = FormPage(admin, PREVENT).send(networks=["guests"], drop_severity="low")
+    assert "The new settings of ips apply to all its traffic in the chain edge." in page.text
     page.confirm()
-    assert {name: each["is_one_way"] for name, each in chains().items()} == {"edge": False, "guest-web": True}
-    assert RuleSet.objects.get().name == chains()["edge"]["nfs"][1]["params"]["rule_sets"][0] == "et-open"
+    assert [functions(name) for name in sorted(chains())] == [
+        [("monitor", None)],
+        [("firewall", None), ("suricata_ips", None)],
+    ]
+    params = chains()["edge"]["nfs"][1]["params"]
+    assert (params["rule_sets"], params["drop_severity"]) == ([RuleSet.objects.get().name], "low")
     assert "The rule set et-open has no rules yet. Its earlier version is live." in tab(admin)
+
+
+@pytest.mark.parametrize(
+    ("nfs", "match", "expected"),
+    [
+        ([IPS], {"networks": ["guests"]}, {"old": ({}, [], None)}),
+        ([{**IPS, "params": {"networks": ["guests"]}}], {}, {"old": ({}, [], [])}),
+        (
+            [IPS, FIREWALL],
+            {"networks": ["guests"]},
+            {"old": ({"networks": ["guests"]}, ["shop-ips"], None), "shop-ips": ({}, [], None)},
+        ),
+    ],
+)
+def test_no_network_passes_two_copies_after_an_ips_is_turned_on_for_all(admin, nfs, match, expected):
+    attach()
+    live("old", *nfs, match=match)
+    FormPage(admin, PREVENT).save()
+    found = {name: (each["match"], each["skips"], functions(name)[0][1]) for name, each in chains().items()}
+    assert found == expected
+
+
+def test_a_new_ips_has_the_declared_defaults(admin):
+    FormPage(admin, PREVENT).save()
+    (nf,) = chains()["shop-ips"]["nfs"]
+    assert (nf["is_mptcp_aware"], nf["params"]["drop_severity"]) == (True, "high")
+    assert nf["params"]["applies_to_open_flows"] is True
+
+
+def test_the_tab_shows_what_each_network_passes(admin):
+    office = {"gateway": GATEWAY, "name": "office", "interface": "lan2", "address": "10.78.0.1/24"}
+    apply(
+        {
+            "wan.networks": [
+                office,
+                office | {"name": "phones", "interface": "lan3", "address": "10.79.0.1/24"},
+            ]
+        }
+    )
+    attach(skipped_networks=["phones"])
+    live("edge", FIREWALL, {**FILTER, "params": {"blocked": ["a.test"], "networks": ["office"]}})
+    live("count", MONITOR, match={"networks": ["guests"]}, skips=["edge"])
+    live("mail", FIREWALL, match={"proto": "tcp", "dst_port": [25]})
+    found = {
+        each.network: (each.always, each.partly, each.never)
+        for each in protection_of(Device.objects.get(name=GATEWAY))
+    }
+    assert found["guests"] == (["count (count)"], ["wall (mail)"], ["wall (edge)"])
+    assert found["office"] == (["wall (edge)", "filter (edge)"], ["wall (mail)"], [])
+    text = tab(admin)
+    for shown in (
+        "except the traffic of count",
+        "office wall (edge) → filter (edge) wall (mail)",
+        "phones not inspected",
+    ):
+        assert shown in text
 
 
 def test_a_missing_suricata_is_installed_or_named(admin):
@@ -211,7 +272,7 @@ def test_bad_input_changes_nothing(admin, fields, error):
 
 def test_unapplied_edits_stop_a_task(admin):
     attach()
-    live("edge", FIREWALL)
+    live("edge", FILTER)
     page = FormPage(admin, BLOCK)
     apply({"chains.chains": [{"name": "edge", "rate_pps": 7}]})
     assert "saved changes that are not live" in page.send(websites="games.test").errors

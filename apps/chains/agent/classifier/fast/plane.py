@@ -12,6 +12,7 @@ from socket import inet_aton
 from statistics import median
 
 from apps.chains.agent.classifier.fast.handover import HandoverTable
+from apps.chains.agent.classifier.fast.layer_table import LayerTable
 from apps.chains.agent.classifier.fast.mailbox import Mailbox
 from apps.chains.agent.classifier.fast.next_hops import HostTable
 from apps.chains.agent.classifier.fast.probes import launch_probes
@@ -28,16 +29,15 @@ from apps.chains.agent.classifier.matching import (
     SIDES_MAX,
     PathFlow,
     RouteFlow,
-    Rules,
 )
 from apps.chains.agent.fast.arrivals import FrameTable
 from apps.chains.agent.fast.exits import NIL, TRACED, Exit, Out, Outbox, Traced
-from apps.chains.agent.fast.functions import rule_table
 from apps.chains.agent.fast.senders import Sender
 from apps.chains.agent.shared.reports import bins_of
 from apps.chains.agent.shared.runs import Device, Emit, PathRun, trace_hop
 from apps.chains.agent.shared.stage_ports import stage_name
 from apps.chains.engine.packets.replies import reply_frame
+from apps.chains.engine.plane.layers import Layer, tracked_paths
 from apps.chains.engine.plane.operators import Hop, OperatorKind
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import (
@@ -57,7 +57,6 @@ from nfvportal.datapath.plane.frame_ring import (
 )
 from nfvportal.datapath.plane.headers import BACK
 from nfvportal.datapath.plane.packet_socket import FRAME_MAX, PacketSocket
-from nfvportal.datapath.plane.rule_table import RuleTable
 from nfvportal.datapath.plane.shared_memory import SharedMemory
 from nfvportal.datapath.plane.waiting import Waiter
 
@@ -75,6 +74,8 @@ class ClassifierPlane:
         untouched: frames without a path so far.
         frame_max: length of the longest frame that a path takes, at most ``PACKET_MAX``.
         host_tables: the hosts at ingress and egress.
+        layers: for packets that come in there.
+        tracked: the paths whose connections are noted as they leave.
         is_offloading: whether busy flows become ``candidates``, from the next ``hold`` on.
         is_eager: whether short and slow flows through stages do too, likewise.
         handover: the flows that are offloaded, or about to be.
@@ -120,7 +121,7 @@ class ClassifierPlane:
         self.host_tables = (HostTable(), HostTable())
         self._translating: Collection[int] = ()
         self.tracker = ConnectionTracker()
-        self.follow((Rules(()), Rules(())))
+        self.follow(((), ()))
         self.hold()
 
     @property
@@ -128,30 +129,22 @@ class ClassifierPlane:
         """Frames that neither side's interface took so far."""
         return self._work.get(Workspace.failed) + sum(burst.refused for burst in self._bursts.values())
 
-    def follow(self, first: Sequence[Rules], second: Sequence[Rules] = (Rules(()), Rules(()))) -> None:
-        """Use these rules for the first and the second layer, each by the side that frames come in at."""
-        self._rules = [self._rule_table(rules) for rules in first]
-        self._second_rules = [self._rule_table(rules) if rules.rules else None for rules in second]
-        self._first_paths = {path for rules in first for path, _ in rules.rules}
-        of_site = [
-            (rules, table.address)
-            for side in (INGRESS, EGRESS)
-            for rules, table in ((first[side], self._rules[side]), (second[side], self._second_rules[side]))
-            if table and rules.rules and not rules.is_stacked
+    def follow(self, layers: Sequence[Sequence[Layer]]) -> None:
+        """Use these layers, by the side that frames come in at."""
+        self.layers = [
+            LayerTable(each, side, self.tracker, lambda path: self._forks[path].address)
+            for side, each in enumerate(layers)
         ]
-        self.tracker.follow(of_site, {path: fork.address for path, fork in self._forks.items()})
-        self._work.set(Workspace.tracker, self.tracker.address)
+        self.tracked = tracked_paths(layer for each in layers for layer in each)
+        self._work.set(Workspace.tracker, self.tracker.address if self.tracked else 0)
         self._link_layers()
-
-    def _rule_table(self, rules: Rules) -> RuleTable:
-        return rule_table(((match, self._forks[path].address) for path, match in rules.rules), 0)
 
     def _link_layers(self) -> None:
         for (path, _), record in self._paths.items():
-            is_matched = record.is_last and path in self._first_paths
-            second = self._second_rules[record.flow.side] if is_matched else None
-            record.set_tracked(path in self.tracker.forks)
-            record.link(second.address if second else 0, self._sides.address + record.target * Side.BYTES)
+            table = self.layers[record.flow.side]
+            record.set_tracked(path in self.tracked)
+            layer = table.address_behind(path) if record.is_last else 0
+            record.link(layer, self._sides.address + record.target * Side.BYTES)
 
     def use_ports(self, stages: Mapping[str, int], sockets: Mapping[int, PacketSocket]) -> None:
         """Reach stages by these ports. ``stages``: the number of each one's LAN port, by name."""
@@ -373,12 +366,7 @@ class ClassifierPlane:
     def _bind(self, fabric: PacketSocket, sides: Sequence[PacketSocket]) -> None:
         """Give the fast path its sockets."""
         for number, side in enumerate(sides):
-            second = self._second_rules[number]
-            rules = {
-                Side.rules: self._rules[number].address,
-                Side.second_rules: second.address if second else 0,
-            }
-            self._sides.fill(rules, number * Side.BYTES)
+            self._sides.set(number * Side.BYTES + Side.layers, self.layers[number].address)
             self._bind_side(number, side)
         self._sides.fill({Side.socket: fabric.fileno(), Side.ring: fabric.ring}, FABRIC_AT)
         self._work.set(Workspace.segment_max, self.frame_max)

@@ -8,6 +8,7 @@ from apps.chains.agent.classifier.fast.routes import (
     RouteRecord,
     note_packet,
     route_in,
+    route_of,
     send_packet,
 )
 from apps.chains.agent.classifier.fast.stand_ins import Workspace, discard_until, piece_for, weigh
@@ -16,7 +17,6 @@ from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE, STAND_IN, flush
 from nfvportal.datapath.plane.headers import BACK, read_plain
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 from nfvportal.datapath.plane.memory import add64, load64, store8, store64
-from nfvportal.datapath.plane.rule_table import rule_value
 from nfvportal.datapath.plane.system_calls import memcpy
 from nfvportal.datapath.plane.waiting import now_ns
 
@@ -102,10 +102,10 @@ def _send(outbox: int, work: int, flow: int, packets: int, ip_bytes: int, now_us
 
 @inlined
 def _confirm(work: int, flow: int, seen: int, at_ns: int) -> None:
-    """Answer in place of a route without NFs: the flow stays as it is, unless a second path takes it."""
+    """Answer in place of a route without NFs: the flow stays as it is, unless another path takes it."""
     route = load64(flow + Flow.route)
-    rules = load64(route + RouteRecord.next_rules)
-    result = 0 if rules and rule_value(0, rules, seen) else flow + Flow.headers
+    layer, tracker = load64(route + RouteRecord.next_layer), load64(work + Workspace.tracker)
+    result = 0 if layer and route_of(tracker, layer, flow + Flow.headers, seen) else flow + Flow.headers
     store64(flow + Flow.first_id, 1)
     take_result(load64(work + Workspace.handover), flow, route, 1, result, seen, at_ns)
 

@@ -8,10 +8,10 @@ chooses among the records of its routes as ``PathFlow.route_of`` does.
 from collections import Counter
 from typing import Final
 
+from apps.chains.agent.classifier.fast.layer_table import LayerRecord, fork_of
 from apps.chains.agent.classifier.fast.next_hops import Notes, note_entry, readdress
 from apps.chains.agent.classifier.fast.parking import Parking
 from apps.chains.agent.classifier.fast.replies import Replies, keep_original
-from apps.chains.agent.classifier.fast.tracking import tracked_fork
 from apps.chains.agent.classifier.matching import (
     BINS,
     EGRESS,
@@ -54,7 +54,6 @@ from nfvportal.datapath.plane.memory import (
     store_net32,
 )
 from nfvportal.datapath.plane.records import LINE_BYTES, Record, room, word, words
-from nfvportal.datapath.plane.rule_table import rule_value
 from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 AS_SEGMENTS, AS_PAYLOAD, AS_HEADERS, AS_PIECES = range(4)
@@ -97,7 +96,7 @@ class RouteRecord(Record):
     piece_max = word()
     busy_packets = word()  # a flow with this many within a second is worth offloading; 0 if none is
     is_full = word()  # no more flows may be offloaded
-    next_rules = word()  # the rule table for packets that come out; 0 if they leave
+    next_layer = word()  # the first layer for packets that come out; 0 if they leave
     next_segment = word()  # its record, if the path goes on
     tracked_path = word()  # its number, if connections are noted as they leave this record
     timed = word()
@@ -142,13 +141,15 @@ def _is_mptcp_handshake(frame: int, seen: int) -> int:
     return 0
 
 
-@inlined
-def route_of(tracker: int, rules: int, frame: int, seen: int) -> int:
-    """Return the record of the route that a plain packet takes; 0 if it has no path, or ``FOR_PYTHON``."""
-    fork = rule_value(0, rules, seen)
-    if tracker and fork:
-        fork = tracked_fork(tracker, rules, frame, seen, fork)
-    return route_in(fork, frame, seen)
+@compiled
+def route_of(tracker: int, layer: int, frame: int, seen: int) -> int:
+    """Return the record of the next route of a plain packet, from a layer on; 0 if it has none, or ``FOR_PYTHON``."""
+    record = 0
+    while not record and load64(layer + LayerRecord.rules):
+        fork = fork_of(tracker, layer, frame, seen)
+        record = route_in(fork, frame, seen) if fork else 0
+        layer += LayerRecord.BYTES
+    return record
 
 
 @compiled
@@ -317,11 +318,11 @@ class Route:
         """Learn sources into one host table and look next hops up in another, by their addresses; 0 for neither."""
         self._memory.fill({Notes.sources: sources, Notes.next_hops: next_hops}, RouteRecord.notes)
 
-    def link(self, rules: int, side: int) -> None:
-        """Give what comes out to ``following``; else match it against a rule table, if any; else send it by a side."""
+    def link(self, layer: int, side: int) -> None:
+        """Give what comes out to ``following``; else to the layers from one on, if any; else send it by a side."""
         segment = self.following.address if self.following else 0
         self._memory.fill(
-            {RouteRecord.next_segment: segment, RouteRecord.next_rules: rules, RouteRecord.side: side}
+            {RouteRecord.next_segment: segment, RouteRecord.next_layer: layer, RouteRecord.side: side}
         )
 
     def set_tracked(self, is_tracked: bool) -> None:

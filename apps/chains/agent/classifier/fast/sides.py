@@ -59,9 +59,8 @@ class Side(Record):
 
     socket = word()  # of the ring; it also sends long frames
     ring = word()
-    rules = word()
-    second_rules = word()  # 0 if the second layer is empty
-    record = word()  # of a port, in place of rules: it takes all that comes in
+    layers = word()  # the first one
+    record = word()  # of a port, in place of layers: it takes all that comes in
     sender = room(Sender.BYTES)  # of other frames
 
 
@@ -211,9 +210,7 @@ def classify(
             packets = segments_of(frame, size - header_bytes(frame, seen))
         elif not read_plain(frame, size, seen):
             break
-        record = load64(side + Side.record) or route_of(tracker, load64(side + Side.rules), frame, seen)
-        if not record and load64(side + Side.second_rules):
-            record = route_of(tracker, load64(side + Side.second_rules), frame, seen)
+        record = load64(side + Side.record) or route_of(tracker, load64(side + Side.layers), frame, seen)
         if not record:
             add64(work + Workspace.untouched, packets)
             if not is_long:

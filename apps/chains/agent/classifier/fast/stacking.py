@@ -1,4 +1,4 @@
-"""Hands a packet that came out of a route to its path's next segment, or to the second layer of ``layers_of``.
+"""Hands a packet that came out of a route to its path's next segment, or to the next layer that takes it.
 
 What the fast path cannot hand on is *punted*: copied to ``Workspace.long``, for Python. There is room for one
 frame, so the caller returns to Python at once, which also keeps the packets in order. So is a long frame of which NFs
@@ -29,20 +29,22 @@ _IS_LONG, _HAS_DROPS = 2, 8
 @inlined
 def _next_record(work: int, record: int, frame: int, size: int) -> int:
     """Return the record that takes a frame behind another; 0 for none, or ``FOR_PYTHON``."""
-    seen, rules = work + Workspace.long_seen, load64(record + RouteRecord.next_rules)
+    seen, layer = work + Workspace.long_seen, load64(record + RouteRecord.next_layer)
     tracker, path = load64(work + Workspace.tracker), load64(record + RouteRecord.tracked_path)
-    if path and read_plain(frame, size, seen):
-        side = load64(record + RouteRecord.is_return)
-        note_request(tracker, seen + side * BACK, tcp_flags(frame, seen), side, path)
-    if not rules:  # a segment is always open: an epoch must be able to empty
+    if (path or layer) and not read_plain(frame, size, seen):
+        return FOR_PYTHON
+    if path:
+        key = seen + load64(record + RouteRecord.is_return) * BACK
+        note_request(tracker, key, tcp_flags(frame, seen), path)
+    if not layer:  # a segment is always open: an epoch must be able to empty
         return load64(record + RouteRecord.next_segment)
-    second = route_of(tracker, rules, frame, seen) if read_plain(frame, size, seen) else FOR_PYTHON
+    second = route_of(tracker, layer, frame, seen)
     return FOR_PYTHON if second > 0 and not load64(second + RouteRecord.is_open) else second
 
 
 @compiled
 def hand_on(outbox: int, work: int, record: int, frame: int, size: int, is_long: int, now_us: int) -> int:
-    """Send a frame that left ``record`` onto its next segment or second path, or punt it; else return its side.
+    """Send a frame that left ``record`` onto its next segment or next path, or punt it; else return its side.
 
     The outbox's ``seen`` has the layout of a long frame, and still has it if the result is a side.
     """

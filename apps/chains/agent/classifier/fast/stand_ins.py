@@ -27,6 +27,7 @@ from apps.chains.agent.classifier.fast.routes import (
     count_dropped,
     has_next_hop,
     note_packet,
+    route_of,
     send_packet,
 )
 from apps.chains.agent.fast.coalescing import Joined
@@ -65,7 +66,6 @@ from nfvportal.datapath.plane.long_frames import (
 )
 from nfvportal.datapath.plane.memory import add64, load8, load64, store8, store64, store_net32
 from nfvportal.datapath.plane.records import Record, room, word, words
-from nfvportal.datapath.plane.rule_table import rule_value
 from nfvportal.datapath.plane.system_calls import memcpy
 
 # Before each frame, for the NSH header and a bundle's.
@@ -304,9 +304,9 @@ def take_back(outbox: int, work: int, record: int, entry: int, shim: int, shim_b
     if goes_on and not has_next_hop(record, packet_id, frame, size):
         goes_on = NOTHING
     if load64(entry + Parked.flow):
-        rules = load64(record + RouteRecord.next_rules)
-        if rules and (not read_plain(frame, size, seen) or rule_value(0, rules, seen)):
-            goes_on = NOTHING  # the kernel would apply only this path's result and skip the second path
+        layer, tracker = load64(record + RouteRecord.next_layer), load64(work + Workspace.tracker)
+        if layer and (not read_plain(frame, size, seen) or route_of(tracker, layer, frame, seen)):
+            goes_on = NOTHING  # the kernel would apply only this path's result and skip the next path
         table, flow, sent_ns = (
             load64(work + Workspace.handover),
             load64(entry + Parked.flow),

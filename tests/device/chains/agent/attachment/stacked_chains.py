@@ -1,32 +1,51 @@
-"""A site's chain and a slice's chain on one attachment point."""
+"""Several chains on one attachment point."""
 
 import json
 from pathlib import Path
 
+from apps.chains.engine.chain import Chain
 from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.operators import operator_table_from_json
-from apps.chains.engine.plane.return_path import return_number
-from tests.device.chains.agent.attachment.box import NO_CHAIN, ROLE, SERVER
+from apps.chains.engine.plane.return_path import functions_back, return_number
+from tests.device.chains.agent.attachment.box import MACS, NO_CHAIN, ROLE, SERVER
 from tests.device.chains.agent.rack_chains import chain_of, in_sequence
 from tests.support.rack import SERVERS, Rack, Run
 from tests.support.waiting import wait_until
 
-SITE, SLICE = 7, 8
+FIRST, SITE, SLICE = 6, 7, 8
 
 
 class Stack:
-    """A site chain for all traffic, and a stacked chain for the traffic to and from ``SERVER``."""
+    """A site chain for all traffic, and behind it a stacked chain for the traffic to and from ``SERVER``.
 
-    def __init__(self, box, site, stacked, *, offloads_flows=False, mode="transparent"):
-        self.box, self.offloads_flows, self.mode = box, offloads_flows, mode
-        self.chains = {SITE: chain_of(*site, name="site"), SLICE: chain_of(*stacked, name="slice")}
-        self.epochs, self.trace = {SITE: 1, SLICE: 1}, None
+    Args:
+        site: NFs, or a whole chain, whose programs the kernel may steer.
+        first: the NFs of a third chain, which takes all traffic before them.
+        skips: the chains that the stacked chain skips.
+        rules: replaces ``rules`` and ``return_rules`` of the spec.
+    """
+
+    def __init__(
+        self, box, site, stacked, *, first=(), skips=(), rules=None, offloads_flows=False, mode="transparent"
+    ):
+        self.box, self.offloads_flows, self.mode, self.skips = box, offloads_flows, mode, skips
+        named = {FIRST: ("first", first), SITE: ("site", site), SLICE: ("slice", stacked)}
+        self._steers = isinstance(site, Chain)
+        self.chains = {
+            path: nfs if isinstance(nfs, Chain) else chain_of(*nfs, name=name)
+            for path, (name, nfs) in named.items()
+            if nfs
+        }
+        self.epochs, self.trace, self._rules = dict.fromkeys(self.chains, 1), None, rules or {}
         self._rack = Rack(None, Path())
         box.want(self._server_spec(), "chains.server")
         box.want(self._classifier_spec())
         box.start()
-        wait_until(lambda: box.samples("chains.server") and len(self.counts("in")) == 4, "both chains run")
+        wait_until(
+            lambda: box.samples("chains.server") and len(self.counts("in")) == len(self._active()),
+            "the chains run",
+        )
 
     def _runs(self):
         return [
@@ -37,9 +56,11 @@ class Stack:
                 epoch=epoch,
                 has_replies=True,
                 timeout_us=60_000_000,
+                local=SERVERS[0] if self._steers else "",
+                peers=MACS,
             )
             for path, chain in self.chains.items()
-            for epoch in (1, 2)
+            for epoch in ((1,) if self._steers else (1, 2))
         ]
 
     def _server_spec(self):
@@ -48,7 +69,7 @@ class Stack:
     def _classifier_spec(self):
         paths, addresses = [], []
         for run in self._runs():
-            nfs = [{"type": nf.type, "params": nf.params} for nf in run.chain.nfs]
+            nfs = run.settings()
             paths += [
                 path | bulk_to_json(operator_table_from_json(path), nfs, offloads_flows=self.offloads_flows)
                 for path in run.path_specs()
@@ -58,22 +79,30 @@ class Stack:
                     one.to_json() for path in run.path_specs() for one in addresses_of(path["path"], nfs)
                 ]
 
-        def rules(number, end):
-            stacked = {"path": number(SLICE), "match": {end: f"{SERVER}/32"}, "is_stacked": True}
-            return [stacked, {"path": number(SITE), "match": {}}]
+        def rules(number, end, skips=()):
+            stacked = {"match": {end: f"{SERVER}/32"}, "skips": list(skips)}
+            return [
+                {"path": number(path), **(stacked if path == SLICE else {})}
+                for path in self.chains
+                if str(number(path)) in self._active()
+            ]
 
         return NO_CHAIN | {
             "mode": self.mode,
             "paths": paths,
             "addresses": addresses,
-            "rules": rules(int, "dst"),
+            "rules": rules(int, "dst", self.skips),
             "return_rules": rules(return_number, "src"),
             "active": self._active(),
             "trace": self.trace,
+            **self._rules,
         }
 
     def _active(self):
-        return {str(one): epoch for path, epoch in self.epochs.items() for one in (path, return_number(path))}
+        back = {
+            return_number(path): one for path, one in self.epochs.items() if functions_back(self.chains[path])
+        }
+        return {str(path): epoch for path, epoch in (self.epochs | back).items()}
 
     def apply(self):
         """Send the classifier its spec, and wait until it has accepted it."""

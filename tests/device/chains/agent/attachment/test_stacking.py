@@ -1,4 +1,4 @@
-"""A stacked chain runs in addition to the site's chain: real frames, compared with both chains in sequence."""
+"""Traffic passes each chain that matches it: real frames, compared with the chains in sequence."""
 
 import contextlib
 import itertools
@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from apps.chains.engine.nfs.registry import make_nf
+from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.return_path import functions_back, return_number
@@ -29,8 +29,10 @@ from tests.device.chains.agent.attachment.offloading import (
     exchange,
     needs_bpf,
 )
-from tests.device.chains.agent.attachment.stacked_chains import SITE, SLICE, Stack
+from tests.device.chains.agent.attachment.stacked_chains import FIRST, SITE, SLICE, Stack
 from tests.device.chains.agent.attachment.wire import Wire
+from tests.device.chains.agent.foreign_bed import with_tool
+from tests.device.chains.agent.programs.program_chain import program_chain, rule
 from tests.device.in_namespace import in_namespace
 from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
@@ -47,18 +49,22 @@ def _prerequisites():
 
 
 class StackedWire(Wire):
-    """Expects the site's chain and then the stacked chain, and the reverse for replies."""
+    """Expects the chains in their order, and the reverse for replies. A program is expected to pass all."""
 
     def __init__(self, stack):
-        super().__init__(stack.box, stack.chains[SITE])
-        nfs = [make_nf(nf.type, nf.params) for nf in stack.chains[SLICE].nfs]
-        self._stacked = nfs, [nfs[index] for index in functions_back(stack.chains[SLICE])]
+        super().__init__(stack.box, stack.chains[SLICE])
+        self._chains = {}
+        for path, chain in stack.chains.items():
+            nfs = [make_nf(*((nf.type, nf.params) if nf.type in MAKERS else MONITOR[1:])) for nf in chain.nfs]
+            self._chains[path] = nfs, [nfs[index] for index in functions_back(chain)]
+        self.skips = stack.skips
 
     def _expect(self, frame, side):
-        packet, site = parse(frame), self._directions[side]
+        packet = parse(frame)
         is_sliced = packet.ip_version == 4 and frame[30 - 4 * side :][:4] == ip_address(SERVER).packed
-        stacked = self._stacked[side] if is_sliced else []
-        if all(nf.process(packet, 0) for nf in (stacked + site if side else site + stacked)):
+        left_out = self.skips if is_sliced else (SLICE,)
+        paths = sorted(self._chains.keys() - left_out, reverse=bool(side))
+        if all(nf.process(packet, 0) for path in paths for nf in self._chains[path][side]):
             self.expected[side].append(bytes(packet.data))
 
 
@@ -77,17 +83,16 @@ def send_fragments(wire, flow, ip_id, side=0):
 
 
 @pytest.mark.parametrize(
-    ("site", "stacked"),
+    ("first", "site", "stacked"),
     [
-        pytest.param((FIREWALL, NAT), (GUARD, MARKING), id="headers, then headers"),
-        pytest.param((FIREWALL,), (GUARD, IPS, MARKING), id="headers, then segments"),
-        pytest.param((FIREWALL, IPS), (GUARD, MARKING), id="segments, then headers"),
+        pytest.param((IPS,), (FIREWALL, NAT), (GUARD, MARKING), id="segments, then headers twice"),
+        pytest.param((), (FIREWALL,), (GUARD, IPS, MARKING), id="headers, then segments"),
     ],
 )
 @in_namespace
-def test_frames_equal_both_chains_in_sequence(tmp_path, site, stacked):
+def test_frames_equal_the_chains_in_sequence(tmp_path, first, site, stacked):
     with running_box(tmp_path, is_router=False) as box:
-        wire, rng = StackedWire(Stack(box, site, stacked)), random.Random(1)
+        wire, rng = StackedWire(Stack(box, site, stacked, first=first)), random.Random(1)
         for port, size in itertools.product((23, 24), (10, 14_000)):
             wire.send(replace(TCP_4, dst_port=port, payload=bytes(size)), mss=1400)
         assert wire.expected == ([], [])
@@ -107,19 +112,78 @@ def test_frames_equal_both_chains_in_sequence(tmp_path, site, stacked):
 
 
 @in_namespace
-def test_the_slice_sees_only_what_the_sites_firewall_passes(tmp_path):
-    firewall = (
-        "firewall",
-        "firewall",
-        {"default": "allow", "rules": [{"action": "deny", "dst_port": DENIED_PORT}]},
-    )
+def test_a_flow_passes_three_chains_with_a_nat_in_both_directions(tmp_path):
+    rules = [{"action": "deny", "dst_port": DENIED_PORT}]
+    firewall = ("firewall", "firewall", {"default": "allow", "rules": rules})
     with running_box(tmp_path, is_router=True) as box:
-        stack = Stack(box, (firewall, NAT), (GUARD, MONITOR), mode="routed")
+        stack = Stack(box, (NAT,), (GUARD, MONITOR), first=(firewall,), mode="routed", offloads_flows=True)
         box.wait_passes()
         assert box.arrivals(SERVER, DENIED_PORT) == []
         assert box.transfer(SERVER, 5_000_000) == PUBLIC
-        wait_until(lambda: stack.counts("out")[SLICE] > 3000, "the slice has counted the transfer")
-        assert (stack.counts("dropped")[SITE], stack.counts("dropped")[SLICE]) == (1, 0)
+
+        def has_passed_all():
+            counts = stack.counts("out")
+            forth, back = ({counts[number(path)] for path in stack.chains} for number in (int, return_number))
+            return min(forth) > 3000 and min(back) > 0 and max(back) - min(back) < 10
+
+        wait_until(has_passed_all, "each chain has counted the transfer, and its replies")
+        assert [stack.counts("dropped")[path] for path in (FIRST, SITE, SLICE)] == [1, 0, 0]
+        assert not any(stack.counts("offloaded").values())
+
+
+@in_namespace
+def test_a_chain_without_a_return_path_skips_a_firewall_only_for_connections_from_the_lan(tmp_path):
+    rules = [{"action": "allow", "dst_port": 25}, {"action": "allow", "src": "::/0"}]
+    firewall = ("firewall", "firewall", {"default": "deny", "rules": rules})
+    with running_box(tmp_path, is_router=False) as box:
+        stack = Stack(box, (firewall,), (MARKING,), skips=(SITE,))
+        wire, rng = StackedWire(stack), random.Random(1)
+        for flow in (TCP_4, UDP_4, TCP_6) * 3:
+            exchange(wire, rng, flow)
+        send_fragments(wire, replace(UDP_4, src_port=9), 1)
+        reply = wire.reply_to(UDP_4)
+        wire.check()
+        send_fragments(wire, reply, 2, side=1)
+        wire.check()
+
+        wire.skips = ()
+        for port in (24, 25):
+            wire.send(replace(reply, dst_port=port), side=1)
+        assert len(wire.expected[1]) == 1
+        wire.check()
+        wire.send(replace(UDP_4, src_port=25))
+        wire.check()
+        dropped = {SITE: 0, return_number(SITE): 1, SLICE: 0}
+        wait_until(lambda: stack.counts("dropped") == dropped, "the firewall has dropped the other packet")
+
+
+@in_namespace
+def test_a_chain_yields_the_replies_whose_requests_passed_only_another_chain(tmp_path):
+    """Its return rule matches all IPv4, like that of a router appliance, and its firewall denies by default."""
+    firewall = ("firewall", "firewall", {"rules": [{"action": "allow", "dst_port": 25}]})
+    rules = {
+        "rules": [{"path": SITE}, {"path": SLICE, "match": {"dst_port": [25]}}],
+        "return_rules": [
+            {"path": return_number(SITE)},
+            {"path": return_number(SLICE), "match": {"src": "0.0.0.0/0"}, "yields_to": [SITE]},
+        ],
+    }
+    with running_box(tmp_path, is_router=False) as box:
+        stack = Stack(box, (GUARD,), (firewall,), rules=rules)
+        wire, rng = Wire(box, stack.chains[SITE]), random.Random(1)
+        for flow in (TCP_4, UDP_4, replace(UDP_4, dst_port=25)):
+            exchange(wire, rng, flow)
+        send_fragments(wire, replace(UDP_4, src_port=9), 1)
+        reply = wire.reply_to(UDP_4)
+        wire.check()
+        wire.send_unchecked(build_frame(replace(reply, dst_port=10)), side=1)
+        send_fragments(wire, reply, 2, side=1)
+        wire.check()
+        back = return_number(SLICE)
+        wait_until(
+            lambda: (stack.counts("out")[back], stack.counts("dropped")[back]) == (1, 1),
+            "it has passed its own reply, and dropped the unsolicited packet",
+        )
 
 
 @in_namespace
@@ -195,3 +259,27 @@ def test_only_flows_of_a_single_chain_are_offloaded(tmp_path):
         wait_until(is_offloaded, "the flow outside the slice is in the kernel", every_s=0.03)
         flows = stack.counts("offloaded_flows")
         assert flows == {SITE: 1, return_number(SITE): 1, SLICE: 0, return_number(SLICE): 0}
+
+
+@needs_bpf
+@with_tool("suricata")
+@in_namespace
+def test_flows_that_the_kernel_steers_through_a_program_still_pass_the_next_chain(tmp_path):
+    suricata = program_chain(suricata_ips={"rules": rule("EVIL", 1, proto="udp")})
+    with running_box(tmp_path, is_router=False) as box:
+        stack = Stack(box, suricata, (GUARD, MARKING), offloads_flows=True)
+        wait_until(lambda: stack.counts("kernel_stages")[SITE], "Suricata is on the kernel's path")
+        wire = StackedWire(stack)
+
+        def is_offloaded():
+            for _ in range(20):
+                wire.send(replace(UDP_4, dst_port=24))
+                wire.send(UDP_4)
+                wire.send_unchecked(build_frame(replace(UDP_4, src_port=9, payload=b"EVIL")))
+                reply = wire.reply_to(UDP_4)
+                wire.check()
+                wire.send(reply, side=1)
+                wire.check()
+            return stack.counts("offloaded")[SITE] > 500
+
+        wait_until(is_offloaded, "the kernel takes the flows into Suricata", every_s=0.03)

@@ -8,17 +8,17 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from apps.chains.agent.classifier.fast.plane import ClassifierPlane
-from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow, Rules
+from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow
 from apps.chains.agent.shared.runs import Device, PathRun
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
-from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, read_match
-from apps.chains.engine.nfs.settings import Settings
+from apps.chains.engine.nfs.flow_match import ANY
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.protocols import ACK, SYN, TCP, UDP
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.plane.compile import CLASSIFIER
+from apps.chains.engine.plane.layers import Layer, layers_of
 from apps.chains.engine.plane.shim import EPOCH_AT, Shim, ShimFlag, shim_encode
-from apps.chains.formats.device_spec import SPLIT_BY, parse_server_spec
+from apps.chains.formats.device_spec import SPLIT_BY, RuleSpec, parse_server_spec
 from tests.support.fake_ring import FakeRing
 from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, ONE, TWO, Fabric, mac_of
@@ -76,7 +76,7 @@ def test_packets_are_launched_as_the_table_says(links: list[Fabric], root: Node,
     frames = [frame for frame in TrafficSource(mix, 5).frames(150) if parse(frame).ip_version]
     frames += tunnel_frames()
     plane = ClassifierPlane(device, {path: flow}, lambda event, data: None)
-    plane.follow([Rules([(path, ANY)])] * 2)
+    plane.follow([[Layer(path, (ANY,))]] * 2)
     fabric, wire, egress, _ = links
     ring = FakeRing(has_bundles=False)
     ingress = Fabric()
@@ -109,7 +109,7 @@ def test_packets_are_launched_as_the_table_says(links: list[Fabric], root: Node,
 def test_flows_stay_known_across_epochs_unless_they_move(links: list[Fabric], is_remembered: bool) -> None:
     device, flow = Device(CLASSIFIER), PathFlow()
     plane = ClassifierPlane(device, {7: flow}, lambda *_: None)
-    plane.follow([Rules([(7, ANY)])] * 2)
+    plane.follow([[Layer(7, (ANY,))]] * 2)
     fabric, wire, egress, ingress = links
     ring, frame = FakeRing(has_bundles=False), TrafficSource(TrafficMix(), 1).frame()
     ingress.ring = ring.address
@@ -131,7 +131,7 @@ def test_flows_stay_known_across_epochs_unless_they_move(links: list[Fabric], is
 @pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
-    rules=st.lists(st.tuples(st.sampled_from([7, 8]), matches), max_size=4),
+    rules=st.lists(st.tuples(st.sampled_from([7, 8, 9]), matches), max_size=4),
     by=st.lists(st.sampled_from(SPLIT_BY), min_size=1, unique=True),
     is_remembered=st.booleans(),
     side=st.sampled_from([INGRESS, EGRESS]),
@@ -140,7 +140,7 @@ def test_flows_stay_known_across_epochs_unless_they_move(links: list[Fabric], is
 def test_the_loop_gives_new_flows_the_path_and_route_that_python_would(
     rules: list[tuple[int, dict[str, object]]], by: list[str], is_remembered: bool, side: int, seed: int
 ) -> None:
-    """Path 7 has two routes; path 8 is not applied, so its packets pass by."""
+    """Path 7 has two routes; the others are not applied, so their packets pass by. Path 9 skips path 7."""
     device, flow, twin = Device(CLASSIFIER), PathFlow(side), PathFlow(side)
     split = {"buckets": [0, 1, 1], "by": by, "is_remembered": is_remembered}
     device.install(
@@ -148,7 +148,7 @@ def test_the_loop_gives_new_flows_the_path_and_route_that_python_would(
     )
     (run,) = device.runs.values()
     flow.epoch = flow.wanted = run.spec.epoch
-    wanted = Rules([(path, read_match(Settings(match, "", MATCH_FIELDS))) for path, match in rules])
+    wanted, _ = layers_of([RuleSpec(path, match, (7,) if path == 9 else ()) for path, match in rules], ())
     plane = ClassifierPlane(device, {7: flow}, lambda *_: None)
     plane.follow([wanted] * 2)
     (fabric, wire), (near, far), ring = Fabric.pair(), Fabric.pair(), FakeRing(has_bundles=False)
@@ -159,7 +159,7 @@ def test_the_loop_gives_new_flows_the_path_and_route_that_python_would(
         assert not list(plane.take_in(side, near, near, fabric, NOW_US))  # type: ignore[arg-type]
         found = [sent[:6] for sent in wire.received()], list(far.received())
         server = (ONE, TWO)[twin.route_of(run.spec, frame)]
-        assert found == (([mac_of(server)], []) if wanted.path_of(frame) == 7 else ([], [frame]))
+        assert found == (([mac_of(server)], []) if 7 in plane.layers[side].paths_of(frame) else ([], [frame]))
     for end in (fabric, wire, near, far):
         end.close()
 
@@ -169,7 +169,7 @@ def test_connections_through_a_nat_keep_their_route_and_new_ones_follow_their_po
 ) -> None:
     device, flow, twin = Device(CLASSIFIER), PathFlow(), PathFlow()
     plane = ClassifierPlane(device, {7: flow}, lambda *_: None)
-    plane.follow([Rules([(7, ANY)])] * 2)
+    plane.follow([[Layer(7, (ANY,))]] * 2)
     (fabric, wire, egress, ingress), ring = links, FakeRing(has_bundles=False)
     ingress.ring = ring.address
 
