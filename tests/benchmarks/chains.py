@@ -29,6 +29,7 @@ from tests.benchmarks.chains_proof import proof_rows
 from tests.benchmarks.chains_restarts import restart_rows
 from tests.benchmarks.chains_speed import mixed_rows, speed_rows
 from tests.benchmarks.chains_split import split_rows
+from tests.benchmarks.chains_stacking import stacking_rows
 from tests.benchmarks.chains_steps import step_rows
 from tests.benchmarks.chains_streams import stream_rows
 from tests.unit.chains.engine.analysed_chains import golden_shares
@@ -70,6 +71,7 @@ PARTS = {
     "inspection": inspection_rows,
     "appliance": appliance_rows,
     "offload": offload_rows,
+    "stacking": stacking_rows,
     "memory": memory_rows,
     "reassembly": stream_rows,
     "restarts": restart_rows,
