@@ -92,7 +92,7 @@ def without_sensor():
     """Leave the gateway one role: the sensor would compile its kernels first."""
     Device.objects.filter(name="gw-a").update(roles=["wan.gateway"])
     DesiredState.objects.filter(role__startswith="mptcp.").delete()
-    DesiredState.objects.update(applied_ok=None)
+    DesiredState.objects.filter(device__name="gw-a").update(applied_ok=None)
 
 
 @pytest.mark.parametrize("release", WITH_BACKUPS)
