@@ -13,7 +13,7 @@ from apps.chains.selectors.reservations import plans_at
 from nfvportal.portal.inventory.models import Device
 
 _CONDITIONS: Final = ("dst", "proto", "src_port", "dst_port")
-_ANY: Final = (None, "", "any", [])
+_ANY: Final[tuple[object, ...]] = (None, "", "any", [])
 
 
 def chains_cutting_off(classifier: Device, prefixes: Sequence[str]) -> list[str]:

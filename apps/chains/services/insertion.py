@@ -173,12 +173,12 @@ class Insertion:
         ]:
             self.notices.append(f"{', '.join(missing)} at {gateway} will also pass {', '.join(chains)}.")
         if point.covers_all_networks:
-            values = {"skipped_networks": [each for each in point.skipped_networks if each not in missing]}
+            changed = {"skipped_networks": [each for each in point.skipped_networks if each not in missing]}
         else:
-            values = {
+            changed = {
                 "other_interfaces": sorted({*point.other_interfaces, *map(interfaces.__getitem__, missing)})
             }
-        yield Edit("chains.attachment_points", point.pk, {"device": gateway.name, **values})
+        yield Edit("chains.attachment_points", point.pk, {"device": gateway.name, **changed})
 
     def _copies(self) -> Iterator[tuple[Chain, NfJson]]:
         """Yield the functions of this type that some of the wanted traffic passes."""

@@ -49,7 +49,8 @@ def internet_clean(pair: SitePair, links: Sequence[Link]) -> None:
     Raises:
         InvalidInputError: names the field.
     """
-    if not isinstance(pair.probe_interval_ms, int | float):
+    given: object = pair.probe_interval_ms  # an expression until a new pair has one
+    if not isinstance(given, int | float):
         pair.probe_interval_ms = default_probe_interval_ms(links)
     has_uplink = any(map(is_internet_link, links))
     pairs, gateway = SitePair.objects.order_by(), pair.gateway_a_id

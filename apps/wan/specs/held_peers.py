@@ -19,8 +19,8 @@ def held_intervals_ms(pairs: Sequence[SitePair]) -> dict[int, float]:
     states = DesiredState.objects.filter(role="wan.gateway", device__in=held_devices(gateway_ids))
     return {
         pair["number"]: pair["probe"]["interval_ms"]
-        for spec in states.values_list("spec", flat=True)
-        for pair in (spec or {}).get("pairs", ())
+        for state in states
+        for pair in (state.spec or {}).get("pairs", ())
         if "interval_ms" in pair.get("probe", ())
     }
 

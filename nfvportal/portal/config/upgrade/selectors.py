@@ -44,7 +44,7 @@ def candidate_of(key: str, actor: Any) -> Candidate | None:
     """Return the object of an alarm's key; ``None`` if its app is disabled."""
     name, pk = (part.partition(":")[2] for part in key.split("/"))
     declared = registry().safe_values.get(name)
-    return declared and Candidate(name, section_named(declared.section, actor), pk)
+    return Candidate(name, section_named(declared.section, actor), pk) if declared else None
 
 
 def undecided_alarms() -> QuerySet[Alarm]:

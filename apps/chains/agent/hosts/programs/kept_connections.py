@@ -85,7 +85,7 @@ class ConnectionKeeper(threading.Thread):
         if number not in self._kept:
             self._make_room()
             (self._folder / number).touch()
-        kept = self._kept[number] = self._kept.pop(number, None) or _Kept()
+        kept = self._kept[number] = self._kept.pop(number, _Kept())
         kept.request_count += 1
         if kept.expiry:
             kept.expiry.cancel()
