@@ -1,6 +1,7 @@
 """A state as a configuration file."""
 
 from tests.system.walk.state import (
+    AGGREGATE,
     BACKUP,
     FOR_B,
     LISTED,
@@ -21,6 +22,48 @@ KEYS = {  # the sections in the order in which they can be created, and the key 
     "chains.chains": ("name",), "slices.slices": ("name",), "wan.dhcp_reservations": ("gateway", "mac"),
     "wan.standby_gateways": ("gateway",),
 }  # fmt: skip
+# What the manual says that an omitted field is.
+DEFAULTS = {
+    "wan.networks": {"zone": "trusted", "address6": ""},
+    "wan.site_pairs": {
+        "headquarters_rank": 0,
+        "internet_fallback": False,
+        "internet_classes": [],
+        "has_tcp_proxy": False,
+        "has_disjoint_paths": False,
+        "measures_rates": True,
+        "spreads_flows": True,
+        "proxies_ipv6": True,
+        "internet_balances": True,
+    },
+    "wan.gateway_routing": {"connects_branches": False},
+    "wan.lan_settings": {"blocked_hosts": []},
+    "wan.port_forwards": {"via": "providers", "protocol": "tcp", "sources": []},
+    "chains.attachment_points": {"covers_all_networks": True, "on_failure": "closed"},
+    "chains.chains": {"skips": []},
+}
+
+
+def keyed(file):
+    """Return the objects of a file by their section and key."""
+    return {(section, *map(row.get, KEYS[section])): row for section, rows in file.items() for row in rows}
+
+
+def without_defaults(section, row):
+    """Return a new object as it is entered. A stored one would keep the fields that are omitted."""
+    defaults = DEFAULTS.get(section, {})
+    if section == "wan.site_pairs" and not row["headquarters_rank"]:
+        defaults = defaults | {"internet_access": "local"}
+    return {name: value for name, value in row.items() if name not in defaults or value != defaults[name]}
+
+
+def file_between(before, after):
+    """Return the file that leads from one state, or from none, to another."""
+    stored = keyed(document(before)) if before else {}
+    found = {section: [] for section in KEYS}
+    for key, row in keyed(document(after)).items():
+        found[key[0]].append(row if key in stored else without_defaults(key[0], row))
+    return found
 
 
 def function(site, word):
@@ -108,7 +151,7 @@ def document(state):
                 )
         if own["attachment"]:
             _add_chains(add, site, own)
-        if site != "hq":
+        if site != "hq" and not own["deleted"]:
             _add_branch(add, site, own)
     return found
 
@@ -127,7 +170,8 @@ def _add_chains(add, site, own):
     for name, match in (("chain", {}), ("guests", {"networks": ["b"]})):
         if own[name]:
             nfs = [function(site, word) for word in own[name]]
-            add("chains.chains", name=f"{site}-{name}", match=match, nfs=nfs, **common)
+            skips = [f"{site}-chain"] if name == "guests" and own["skips"] else []
+            add("chains.chains", name=f"{site}-{name}", match=match, nfs=nfs, skips=skips, **common)
     if own["nat"]:
         params = {"inside": f"10.{SITES[site]}.1.0/25", "public": f"10.{SITES[site]}.1.200"}
         match = {"networks": ["a"], "proto": "tcp", "dst_port": [TRANSLATED]}
@@ -160,7 +204,7 @@ def _add_pair(add, site, own, hub):
         gateway_b=hub,
         links=[f"{name}-wan{n}" for n in own["uplinks"]],
         virtual_subnets=[],
-        remote_prefixes=["10.21.1.0/24" if is_backup else LISTED],
+        remote_prefixes=["10.21.1.0/24" if is_backup else AGGREGATE if own["aggregate"] else LISTED],
         probe_interval_ms=400,
         probe_multiplier=5,
         hold_max_s=2,

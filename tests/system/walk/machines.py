@@ -4,6 +4,7 @@ b1a, b1b -- b1 =wan1..3=+       +- web       A host is named after its site and 
 b2a, b2b -- b2 =wan1..3=+- net -+- portal    wan2 is behind carrier NAT, and only wan1 has IPv6.
 hqa, hqb -- hq --wan1---+                    Each gateway has an appliance, which drops the port ``UDP``.
 
+``net`` is each provider's router, and routes the sites' addresses to a gateway to probe it. All ports have GRO and TSO.
 The backup headquarters is on ``net`` too. The standby has uplinks of its own, and shares the LANs of b2.
 """
 
@@ -14,7 +15,7 @@ import socket
 from collections import Counter
 from pathlib import Path
 
-from nfvportal.datapath.linux.syscalls import inside_network
+from nfvportal.datapath.linux.syscalls import inside_network, offloads_on
 from tests.bed.internet import attach
 from tests.bed.network import (
     MACHINES,
@@ -48,8 +49,10 @@ from tests.system.walk.state import (
 
 ALLOTTED = (
     r"(?<=table )\d+|(?<=lookup )\d+|(?<=id )\d+|(?<=refcnt )\d+|(?<=expires )\d+|(?<=169\.254\.)\d+\.\d+"
+    r"|(?<=metric )\d{10}|(?<=link_)\d+"
 )
 TUNNEL_ADDRESSES = r", '169\.254\.[-./\d]+'"  # in a set, nft merges those that happen to be adjacent
+FORMER_UPLINK = """, '"wan3"'"""  # the firewall remembers it
 # Ports stay as they were set up, and a host stays with a backup provider while it has flows there.
 # The agent keeps its own routes to the portal (protocol 219) for ten minutes.
 MAY_STAY = (
@@ -62,8 +65,14 @@ def sh(machine, script):
     return run(*inside(machine, "sh", "-ec", script), errors="replace")
 
 
-def socket_at(machine, *kind):
+@contextlib.contextmanager
+def _on(machine):
     with (MACHINES / machine).open() as namespace, inside_network(namespace.fileno()):
+        yield
+
+
+def socket_at(machine, *kind):
+    with _on(machine):
         made = socket.socket(*kind)
     made.setblocking(False)
     return made
@@ -93,6 +102,7 @@ def cable(bed):
             attach(site, f"wan{n}", f"{own}/30", "net", f"{site}-wan{n}", router, is_default=False)
             plug(site, n)
             interfaces.append({"device": site, "name": f"wan{n}", "addresses": [f"{own}/30"]})
+            ip("net", f"rule add iif lo from {router} to 10.0.0.0/8 table {SITES[site]}{n}")
             if own != public(site, n):
                 nft("net", f"add rule ip nat out ip saddr {own} snat to {public(site, n)}")
     for host in HOSTS:
@@ -105,6 +115,11 @@ def cable(bed):
     bed.start("net", "dnsmasq", *options.split())
     _add_spares()
     interfaces.append({"device": BACKUP, "name": "wan1", "addresses": [f"{BACKUP_ADDRESS}/30"]})
+    for machine in (*SITES, *HOSTS, BACKUP, STANDBY, "net", "web"):
+        with _on(machine):
+            for _, interface in socket.if_nameindex():
+                offloads_on(interface)
+    _route_to("hq", 1)
     follow(None, FIRST)
     return {"sites": [{"name": site} for site in (*SITES, BACKUP)], "interfaces": interfaces}
 
@@ -156,6 +171,14 @@ def plug(site, n):
     sh(site, script)
 
 
+def _route_to(site, n):
+    """Set the provider's routes to a site, which go when its port is down."""
+    ip("net", f"route replace default via {uplink_ends(site, n)[0]} table {SITES[site]}{n}")
+    if n == 1:
+        ip("net", f"address replace fe80::1/64 dev {site}-wan1 nodad")
+        ip("net", f"route replace 2001:db8:{SITES[site]}::/48 via fe80::2 dev {site}-wan1")
+
+
 def follow(before, after):
     """Address the hosts, and plug or pull cables. Without `before`, do it all."""
     for host, (version, length) in itertools.product(HOSTS, ((4, "24"), (6, "64 nodad"))):
@@ -170,9 +193,8 @@ def follow(before, after):
             before[f"{site}.{name}"] != after[f"{site}.{name}"] for name in ("cut", "uplinks")
         ):
             sh("net", f"ip link set {site}-wan{n} {'down' if after[f'{site}.cut'] == n else 'up'}")
-            if n == 1 != after[f"{site}.cut"]:
-                ip("net", f"address replace fe80::1/64 dev {site}-wan1 nodad")
-                ip("net", f"route replace 2001:db8:{SITES[site]}::/48 via fe80::2 dev {site}-wan1")
+            if n != after[f"{site}.cut"]:
+                _route_to(site, n)
             if n in after[f"{site}.uplinks"]:
                 plug(site, n)
             else:
@@ -209,6 +231,10 @@ def snapshot():
             with contextlib.suppress(OSError):
                 words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
                 lines.append("process " + " ".join(Path(each).name for each in words[:4]))
-        lines = [re.sub(TUNNEL_ADDRESSES, "", line) for line in lines if not re.search(MAY_STAY, line)]
+        lines = [
+            re.sub(f"{TUNNEL_ADDRESSES}|{FORMER_UPLINK}", "", line)
+            for line in lines
+            if not re.search(MAY_STAY, line)
+        ]
         found.update(f"{site}: {re.sub(ALLOTTED, 'N', line)}" for line in lines)
     return found

@@ -8,12 +8,12 @@ from typing import NamedTuple
 
 from tests.system.walk.state import (
     BACKUP_ADDRESS,
-    BRANCHES,
     FOR_B,
     HOSTS,
     HQ,
     HTTP,
     SITES,
+    SSH,
     TCP,
     TRANSLATED,
     UDP,
@@ -21,8 +21,10 @@ from tests.system.walk.state import (
     WEB_6,
     address,
     forward_port,
+    is_managed,
     network,
     public,
+    uplink_ends,
     working,
 )
 
@@ -46,7 +48,7 @@ class Outcome(NamedTuple):
 
 
 class Model:
-    """An end of a flow is a host's name, "web" or "gateway"."""
+    """An end of a flow is a host's name, "web", "gateway", or "net" for a provider's router."""
 
     def __init__(self, state):
         self.state = state
@@ -71,7 +73,7 @@ class Model:
                     flow = Flow(client, *ends, *service)
                     found[flow] = self.to_internet(flow) if server == "web" else self.to_host(flow, server)
         for client in (each for each in HOSTS if network(state, each)):
-            if network(state, client)["ipv6"] == "global" and client[:2] in BRANCHES:
+            if network(state, client)["ipv6"] == "global":
                 found[Flow("web", WEB_6, address(state, client, 6), "tcp", TCP)] = Outcome(None)
             for service in (("tcp", TCP), ("udp", 53, "dns")):
                 flow = Flow(client, address(state, client), address(state, client, last=1), *service)
@@ -84,7 +86,25 @@ class Model:
                             client, address(state, client), entry, protocol, forward_port(site, slot), kind
                         )
                         found[flow] = self.to_forward(flow, site, state[f"{site}.forward{slot}"])
+        for site in SITES:
+            found |= self.from_providers(site)
         return {flow: outcome for flow, outcome in found.items() if outcome.server != "?"}
+
+    def from_providers(self, site):
+        """Return the outcomes of what the providers send unasked: to the hosts behind a gateway, and to its ports."""
+        found = {}
+        hosts = [host for host in HOSTS if network(self.state, host) and site in ("hq", host[:2])]
+        for n in working(self.state, site):
+            own, router = uplink_ends(site, n)
+            for host in hosts:
+                found[Flow("net", router, address(self.state, host), "udp", UDP)] = Outcome(None)
+            if is_managed(self.state, site):
+                found |= {Flow("net", router, own, "tcp", port): Outcome(None) for port in (SSH, TCP)}
+            elif not self.state.get(f"{site}.deleted"):
+                flow = Flow("net", router, own, "tcp", TCP)
+                has_rules = any("to gateway" in rule for rule in self.state[f"{site}.rules"])
+                found[flow] = Outcome("?" if has_rules else site)
+        return found
 
     def on_standby(self):
         """Return the outcomes after a takeover. The standby has other public addresses, and no IPv6 uplink."""
@@ -92,7 +112,7 @@ class Model:
         return {
             flow: Outcome(outcome.server)
             for flow, outcome in self.outcomes().items()
-            if flow.destination in (WEB, *hosts) and flow.kind != "steady"
+            if flow.destination in (WEB, *hosts) and flow.kind != "steady" and flow.client != "net"
         }
 
     def on_backup(self, site):
@@ -151,18 +171,14 @@ class Model:
             return flow._replace(source=address(self.state, flow.client, last=200))
         return flow
 
-    def functions_met(self, site, flow, server):
-        """Yield those of the client's chain, and those on the return path of the server's."""
-        general, guests = (self.state[f"{site}.{name}"] or [] for name in ("chain", "guests"))
-        if self.is_inspected(site, flow.client) and not (
-            flow.port == TRANSLATED and self.state[f"{site}.nat"]
-        ):
-            yield from guests if flow.client[2] == "b" and guests else general
-        if self.is_inspected(site, server):
-            general, guests = (
-                set(each) - {"monitor", "url_filter", f"url_filter{FOR_B}"} for each in (general, guests)
-            )
-            yield from guests if server[2] == "b" and guests else general
+    def functions_of(self, site, host):
+        """Return those of all chains that match a host, in both directions. The guests' may skip the general one."""
+        if not self.is_inspected(site, host):
+            return set()
+        general, guests = (set(self.state[f"{site}.{name}"] or ()) for name in ("chain", "guests"))
+        if host[2] == "a":
+            return general
+        return guests if self.state[f"{site}.skips"] else general | guests
 
     def chain_allows(self, site, flow, server):
         denying = {f"{action} {flow.protocol} {flow.port}" for action in ("deny", "reject")}
@@ -176,13 +192,15 @@ class Model:
             denying |= {word + FOR_B for word in denying}
         elif server == f"{site}b" and "suricata" in denying:
             denying.add(f"suricata{FOR_B}")
-        return denying.isdisjoint(self.functions_met(site, flow, server))
+        return denying.isdisjoint(self.functions_of(site, flow.client) | self.functions_of(site, server))
 
-    def is_blocked(self, client):
-        return self.state.get(f"{client[:2]}.block") == client[2]
+    def is_blocked(self, end):
+        return self.state.get(f"{end[:2]}.block") == end[2]
 
     def allow(self, sites, flow, server, is_forwarded=False):
-        return not self.is_blocked(flow.client) and all(
+        if self.is_blocked(flow.client) or self.is_blocked(server):
+            return False
+        return all(
             self.zones_allow(each, self.translated(flow), server, is_forwarded)
             and self.chain_allows(each, flow, server)
             for each in sites
@@ -194,6 +212,8 @@ class Model:
 
     def to_host(self, flow, server):
         sites = self.path(flow.client[:2], server[:2])
+        if len(sites) > 1 and any(self.state.get(f"{site}.deleted") for site in sites):
+            return Outcome(None)
         is_allowed = self.allow(sites, flow, server) and (len(sites) < 3 or self.state["hq.connects"])
         if (
             is_allowed
@@ -205,6 +225,8 @@ class Model:
 
     def to_internet(self, flow):
         site = flow.client[:2]
+        if not is_managed(self.state, site):  # the rest depends on the gateway's own routes and NAT
+            return Outcome("?" if self.allow((site,), flow, "web") else None)
         mode = self.state[f"{site}.classes"].get(
             {UDP: "voice", TCP: "bulk"}.get(flow.port), self.state[f"{site}.internet"]
         )
@@ -222,7 +244,8 @@ class Model:
 
     def to_gateway(self, flow):
         site = flow.client[:2]
-        if flow.kind == "dns" and self.state.get(f"{site}.internet") == "off":
+        is_cut_off = self.state.get(f"{site}.internet") == "off" or self.state.get(f"{site}.deleted")
+        if flow.kind == "dns" and is_cut_off:
             return Outcome("?")
         verdict = self.rule_verdict(site, flow, "gateway")
         is_allowed = (
@@ -241,6 +264,8 @@ class Model:
             or entry != ("hq" if forward["via"] == "headquarters" else site)
         ):
             return Outcome(None if flow.client == "web" else "?")
+        if site != "hq" and not is_managed(self.state, site):
+            return Outcome("?")
         inner, sites = (
             flow._replace(destination=forward["target"], port=forward["port"]),
             self.path(entry, site),

@@ -3,7 +3,7 @@
 import json
 import time
 
-from tests.system.walk.document import KEYS, document
+from tests.system.walk.document import KEYS, document, file_between, keyed, without_defaults
 from tests.system.walk.state import (
     CHAINS,
     working,
@@ -58,6 +58,8 @@ class Portal:
             "_", "-"
         ) + "/"
         path = path.replace("standby-gateways", "standbys")
+        if not old:
+            new = without_defaults(section, new)
         if section == "chains.chains":
             own = f"{path}{(old or new)['name']}/"
             if not new:
@@ -95,14 +97,7 @@ class Portal:
 
     def by_rest(self, before, after):
         self.release_standby(after)
-        old, new = (
-            {
-                (section, *map(row.get, KEYS[section])): row
-                for section, rows in document(each).items()
-                for row in rows
-            }
-            for each in (before, after)
-        )
+        old, new = keyed(document(before)), keyed(document(after))
         gone = [key for key in reversed(old) if key not in new]
         changed = [key for key in new if new[key] != old.get(key)]
         for key in sorted(
@@ -112,7 +107,7 @@ class Portal:
                 until(180, self.pending_devices)
             self.write(key[0], old.get(key), new.get(key))
 
-    def by_file(self, state):
+    def by_file(self, before, state):
         """What runs at an attachment point must go before the file can remove it."""
         self.release_standby(state)
         for row in self.rows("slices/slices/"):
@@ -129,7 +124,7 @@ class Portal:
         for row in self.rows("chains/chains/"):
             if row["name"][3:] in CHAINS and not state[row["name"].replace("-", ".")]:
                 self.write("chains.chains", row, None)
-        self.api("POST", "config/apply/?prune=true", document(state))
+        self.api("POST", "config/apply/?prune=true", file_between(before, state))
 
     def revert(self, numbers):
         """Revert changes, newest first. A reservation can return only after its network."""

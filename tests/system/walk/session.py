@@ -14,7 +14,7 @@ from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
 from tests import CHECKOUT
 from tests.bed.agents import new_bed
 from tests.support.systemd import running_systemd
-from tests.system.walk.document import document
+from tests.system.walk.document import file_between
 from tests.system.walk.machines import cable, socket_at
 from tests.system.walk.pairwise import configurations, steps_through
 from tests.system.walk.portal import Portal
@@ -36,7 +36,7 @@ def new_walk():
     """Yield a walk in its first state."""
     with new_bed(STANDBY_HOLD_DOWN_S="12", STANDBY_PREEMPT_S="5") as bed, contextlib.ExitStack() as stack:
         portal = Portal(bed.operator)
-        portal.api("POST", "config/apply/", cable(bed) | document(FIRST))
+        portal.api("POST", "config/apply/", cable(bed) | file_between(None, FIRST))
         netfilter = socket_at(GUARDED, socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         stack.enter_context(running_systemd(bed.agent_folder(GUARDED), netfilter))
         for site in (*SITES, BACKUP, STANDBY):

@@ -4,7 +4,8 @@ SITES, BRANCHES = {"hq": 20, "b1": 11, "b2": 12}, ("b1", "b2")  # a site's netwo
 HOSTS = [site + network for site in SITES for network in "ab"]
 WEB, WEB_6, HQ = "192.0.2.6", "2001:db8:ffff::6", "203.0.113.2"
 LISTED = "10.20.0.0/22"  # the remote prefix; 10.20.4.0/24 is routed only as a trusted network
-HTTP, TCP, UDP, TRANSLATED = 80, 8562, 8563, 8564
+AGGREGATE = "10.0.0.0/8"  # a remote prefix that also covers the branches
+SSH, HTTP, TCP, UDP, TRANSLATED = 22, 80, 8562, 8563, 8564
 ZONES = ("trusted", "internet_only", "isolated")
 # For all traffic, for the network b by its name, and for the network a's connections to the port TRANSLATED.
 CHAINS = ("chain", "guests", "nat")
@@ -18,7 +19,7 @@ BONDING = ("rates", "spread", "proxy6", "balance")
 FIRST = {"hq.connects": False, "b2.standby": False}
 for _site in SITES:
     _own = {"a": {"subnet": 1, "zone": "trusted", "ipv6": True}, "b": None, "rules": [], "usage": True}
-    _own |= dict.fromkeys(("forward1", "forward2", "attachment", "block", *CHAINS))
+    _own |= dict.fromkeys(("forward1", "forward2", "attachment", "block", "skips", *CHAINS))
     if _site in BRANCHES:
         _own |= {
             "internet": "local",
@@ -29,7 +30,7 @@ for _site in SITES:
             "reservation": None,
         }
         _own |= dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback", "backup"), False)
-        _own |= dict.fromkeys(BONDING, False)
+        _own |= dict.fromkeys((*BONDING, "aggregate", "deleted"), False)
     FIRST |= {f"{_site}.{name}": value for name, value in _own.items()}
 
 
@@ -62,6 +63,11 @@ def working(state, site):
     return [1] if site == "hq" else [n for n in state[f"{site}.uplinks"] if n != state[f"{site}.cut"]]
 
 
+def is_managed(state, site):
+    """Whether a site is a branch whose pair manages its Internet access."""
+    return site in BRANCHES and not state[f"{site}.deleted"] and state[f"{site}.internet"] != "unmanaged"
+
+
 def forward_port(site, slot):
     return 9000 + 10 * SITES[site] + slot
 
@@ -83,4 +89,16 @@ def is_valid(state):
             state[f"{site}.nat"] and state[f"{site}.a"]["subnet"] != 1
         ):
             return False
-    return all(state[f"{site}.cut"] in (None, *state[f"{site}.uplinks"]) for site in BRANCHES)
+        if state[f"{site}.skips"] and not (state[f"{site}.chain"] and state[f"{site}.guests"]):
+            return False
+        if state[f"{site}.nat"] and any(rule.startswith("deny 10.") for rule in state[f"{site}.rules"]):
+            return False
+    return all(_is_valid_branch(state, site) for site in BRANCHES)
+
+
+def _is_valid_branch(state, site):
+    if state[f"{site}.deleted"]:
+        needs_pair = any(state.get(f"{site}.{name}") for name in ("slice", "reservation", "standby"))
+        if needs_pair or any("site:hq" in rule for rule in state[f"{site}.rules"]):
+            return False
+    return state[f"{site}.cut"] in (None, *state[f"{site}.uplinks"])

@@ -10,6 +10,7 @@
 import random
 
 from tests.system.walk.state import (
+    BONDING,
     BRANCHES,
     CHAINS,
     FIRST,
@@ -34,6 +35,12 @@ REFUSED = {
     "network_on_appliance": ("wan.networks", {"interface": "wall0"}),
     "network_on_loopback": ("wan.networks", {"interface": "lo"}),
 }
+# A deleted pair returns with the defaults.
+NEW_PAIR = {"internet": "local", "fallback": False, **dict.fromkeys(BONDING, True)}
+
+
+def has_spare(state, site, kind):
+    return state.get(f"{site}.{SPARES[kind]}") and not state[f"{site}.deleted"]
 
 
 def draw_rules(dice, old, host_address):
@@ -89,7 +96,7 @@ def draw_value(dice, state, site, name):
                 "sources": sources,
             }
         case "internet":
-            return pick(("local", "local", "headquarters", "headquarters", "off"))
+            return pick(("local", "local", "headquarters", "headquarters", "off", "unmanaged"))
         case "classes":
             return {} if old else {pick(("voice", "bulk")): pick(("local", "headquarters", "off"))}
         case "uplinks":
@@ -103,7 +110,7 @@ def draw_value(dice, state, site, name):
             }
         case "block":
             return host[2]
-        case "nat":
+        case "nat" | "skips":
             return None if old else True
         case "chain" | "guests":
             firewall = pick((f"deny tcp {TCP}", f"reject tcp {TCP}", f"deny udp {UDP}", "outbound"))
@@ -132,7 +139,7 @@ WEIGHTS = {
     "cut": 2,
 }
 WEIGHTS |= {"standby": 3, "guests": 3, "forward1": 2, "usage": 0.5, "disjoint": 0.5, "fallback": 0.5}
-WEIGHTS |= {"spread": 2, "proxy6": 2, "rates": 0.5}
+WEIGHTS |= {"spread": 2, "proxy6": 2, "rates": 0.5, "skips": 6, "deleted": 1.5}
 
 
 def draw_step(dice, state, undo):
@@ -147,7 +154,7 @@ def draw_step(dice, state, undo):
             {"fault": kind, "at": site}
             for kind in SPARES
             for site in BRANCHES
-            if state.get(f"{site}.{SPARES[kind]}")
+            if has_spare(state, site, kind)
         ]
         if 0.9 < luck < 0.96 and spares:
             return dice.choice(spares)
@@ -162,6 +169,8 @@ def draw_step(dice, state, undo):
             values = {key: draw_value(dice, state, site, name)}
             if name in CHAINS and not state[f"{site}.attachment"]:
                 values[f"{site}.attachment"] = draw_value(dice, state, site, "attachment")
+            if name == "deleted" and state[key]:
+                values |= {f"{site}.{each}": value for each, value in NEW_PAIR.items()}
             step = {"set": values, "by": dice.choice(("rest", "rest", "file"))}
         if state | values != state and is_valid(state | values):
             return step

@@ -13,12 +13,14 @@ from tests.system.walk.state import HTTP, TCP, WEB
 from tests.system.walk.steps import REFUSED
 
 CHAIN = {"b1.chain": ["outbound"], "b1.attachment": {"covers_all_networks": True, "on_failure": "closed"}}
-GUESTS = {"b1.b": {"subnet": 3, "zone": "trusted", "ipv6": False}, "b1.guests": ["monitor"]}
+GUESTS = {"b1.b": {"subnet": 3, "zone": "trusted", "ipv6": False}, "b1.guests": ["monitor"], "b1.skips": True}
 
 
 def assert_explanation_of_a_guest(walk):
     answer = walk.portal.explain("b1", Flow("b1b", "10.11.3.10", "10.11.1.10", "tcp", HTTP))
-    assert answer["steps"][1]["message"].startswith("Enters chain b1-guests. Skips b1-chain")
+    messages = " ".join(step["message"] for step in answer["steps"])
+    assert "Enters chain b1-guests." in messages
+    assert "Skips chain b1-chain" in messages
     assert [step["stage"] for step in answer["reply_steps"][:2]] == ["arrival", "inspection"]
 
 

@@ -14,6 +14,7 @@ from tests.system.walk.state import (
     HOSTS,
     HTTP,
     SITES,
+    SSH,
     TCP,
     TRANSLATED,
     UDP,
@@ -70,7 +71,7 @@ class Traffic:
                 record(request, peer)
                 link.sendto(request.split()[1] + b";", peer)
 
-        for port in (TCP,) if name in SITES else (HTTP, TCP, UDP, TRANSLATED):
+        for port in (SSH, TCP) if name in SITES else (HTTP, TCP, UDP, TRANSLATED):
             link = socket_at(name, socket.AF_INET6, socket.SOCK_DGRAM if port == UDP else socket.SOCK_STREAM)
             link.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             link.bind(("::", port))

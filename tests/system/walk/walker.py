@@ -43,14 +43,15 @@ from tests.system.walk.state import (
     network,
     working,
 )
-from tests.system.walk.steps import REFUSED, SPARES
+from tests.system.walk.steps import REFUSED, SPARES, has_spare
 
 GUARDED = "b1"  # its agent runs as under systemd
 # How long traffic may differ from the model after "applied": the other gateway and the providers' probes follow.
 SETTLE_S = 30
 REPAIR_ALARM_S = 1200
 # The settings that end the open connections which they deny.
-TIGHTENING = ("rules", "b", "connects", "block", "attachment", *CHAINS)
+TIGHTENING = ("rules", "b", "connects", "block", "attachment", "skips", "deleted", *CHAINS)
+NOT_REVERTED = ("standby", "attachment", "skips", "cut", "reservation", *CHAINS)
 ELECTION_S = 3  # the gateways exchange their keys, and VRRP listens for 0.7 s
 
 
@@ -125,11 +126,13 @@ class Walk:
         if "revert" in step:
             portal.revert(self.undo.pop(step["revert"])[1])
         elif "home" in step or step.get("by") == "file":
-            portal.by_file(after)
+            portal.by_file(before, after)
         else:
             portal.by_rest(before, after)
         self.undo = {key: each for key, each in self.undo.items() if key not in keys and "home" not in step}
-        if len(keys) == 1 and keys[0][3:] not in (*CHAINS, "standby", "attachment", "cut", "reservation"):
+        if any(key[3:] == "deleted" for key in keys):
+            self.undo.clear()
+        elif len(keys) == 1 and keys[0][3:] not in NOT_REVERTED:
             self.undo[keys[0]] = before[keys[0]], sorted(portal.change_ids() - earlier, reverse=True)
         follow(None if "home" in step else before, after)
         for site in BRANCHES:
@@ -207,7 +210,7 @@ class Walk:
         names = {key[3:] for key in changed if key[:2] in sites or flow.destination == HQ}
         if len(step.get("set", ())) > 2:
             return True  # the chains and networks of a large file change one after the other
-        if names & {*SPARES, "standby"}:
+        if names & {*SPARES, "standby", "deleted"}:
             return True
         if "flush" in names:
             return True  # packets go astray until the repair
@@ -253,7 +256,7 @@ class Walk:
         wanted = [
             flow
             for flow, outcome in self.outcomes.items()
-            if outcome.server and flow.protocol == "tcp" and not flow.kind
+            if outcome.server and flow.protocol == "tcp" and not flow.kind and flow.client != "net"
         ]
         self.traffic.each(
             self.traffic.probe,
@@ -345,7 +348,7 @@ class Walk:
         if "revert" in step and step["revert"] not in self.undo:
             return False
         if step.get("fault") in SPARES:
-            return self.state.get(f"{step['at']}.{SPARES[step['fault']]}")
+            return has_spare(self.state, step["at"], step["fault"])
         return is_valid(self.state | self.values_of(step)) and (
             "refuse" not in step or self.state[f"{step['at']}.attachment"]
         )
@@ -375,7 +378,7 @@ class Walk:
                 print(f"refused, and taken back: {refusal}")
                 self.counts["refused"] += 1
                 self.undo.clear()
-                self.portal.by_file(before)
+                self.portal.by_file(before, before)
                 follow(after, before)
             if self.state["b2.standby"]:  # the model knows only the first gateway's public addresses
                 if not before["b2.standby"]:
