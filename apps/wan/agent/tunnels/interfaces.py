@@ -63,6 +63,12 @@ class _Held:
         return next((peer for peer in peers if peer.key == tunnel.peer_key), Peer(""))
 
 
+def _delete_others(interfaces: Collection[str], links: Collection[GatewayLink]) -> None:
+    kept = {link.interface for link in links if link.tunnel}
+    for name in filter(TUNNEL_NAME.fullmatch, set(interfaces) - kept):
+        _ip(f"link delete {name}")
+
+
 class Tunnels:
     """Keeps the tunnels of a gateway. Its calls wait for commands: none is for the probing thread."""
 
@@ -95,10 +101,7 @@ class Tunnels:
         with Netlink() as kernel:
             addresses = {(each.oif, each.address) for each in kernel.addresses(0)}
             held = _Held(kernel.links(), addresses, wireguard.read_all() if is_encrypted else {})
-        for name in filter(
-            TUNNEL_NAME.fullmatch, held.interfaces.keys() - {link.interface for link in wanted}
-        ):
-            _ip(f"link delete {name}")
+        _delete_others(held.interfaces, wanted)
         self._last_endpoints = {
             tunnel: held.peer(link, tunnel).endpoint or self._last_endpoints.get(tunnel, "")
             for link, tunnel in wanted.items()
@@ -125,6 +128,11 @@ class Tunnels:
         )
         if lacking is not None:
             raise lacking
+
+    def release_others(self, links: Collection[GatewayLink]) -> None:
+        """Delete the tunnels of all other links. Errors as of ``reconcile``."""
+        with Netlink() as kernel:
+            _delete_others(kernel.links(), links)
 
     def renew(self, links: Collection[GatewayLink], failed: Collection[str]) -> None:
         """Select the tunnels that the next ``reconcile`` tries to revive.

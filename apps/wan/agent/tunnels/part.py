@@ -29,6 +29,11 @@ class TunnelsPart(Part):
         self._names = EndpointNames(context.state_dir, state.pass_due.set)
         state.unresolved_names = lambda: self._names.unresolved
 
+    async def tighten(self) -> None:
+        """Delete a tunnel before the firewall and the zones forget it, and so take it for a trusted LAN."""
+        links = [link for pair in self.users() for link in pair.links]
+        await asyncio.to_thread(self._tunnels.release_others, links)
+
     async def reconcile(self) -> None:
         """Build the tunnels. Those to a silent site with a standby start a new handshake."""
         state = self.state
