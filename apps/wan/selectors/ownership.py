@@ -99,12 +99,26 @@ def home_prefixes(site_id: int) -> Iterator[str]:
 
 
 def denied_sources(gateway: Device) -> Iterator[str]:
-    """Yield the literal sources whose forwarded traffic a gateway's blocks and zone rules deny."""
+    """Yield the sources whose forwarded traffic a gateway's blocks and zone rules deny by their addresses."""
     for row in LanSettings.objects.filter(gateway=gateway).select_related("zone_policy"):
         yield from (host for host in row.blocked_hosts if not is_mac(host))
         for rule in rules_of(row.zone_policy.rules if row.zone_policy else ()):
-            if rule.action == "deny" and rule.source.kind == "prefix" and rule.destination.kind != "gateway":
-                yield rule.source.value
+            if rule.action == "deny" and rule.destination.kind != "gateway":
+                yield from _source_prefixes(gateway, rule.source.kind, rule.source.value)
+
+
+def _source_prefixes(gateway: Device, kind: str, value: str) -> Iterator[str]:
+    """Yield the local prefixes by which a rule recognises its source. An interface of its own needs none."""
+    if kind == "prefix":
+        yield value
+    elif kind == "site" and value == gateway.site.name:
+        yield from VirtualSubnet.objects.filter(pair__gateway_a=gateway).values_list("prefix", flat=True)
+        yield from (prefix for prefixes in network_prefixes(gateway).values() for prefix in prefixes)
+    elif kind == "network":
+        networks = list(LanNetwork.objects.filter(gateway=gateway))
+        for row in networks:
+            if row.name == value and sum(other.device == row.device for other in networks) > 1:
+                yield from row.prefixes
 
 
 def port_uses(device: Device) -> Iterator[PortUse]:

@@ -104,7 +104,10 @@ def test_an_earlier_releases_file_with_a_bridge_loads_as_routed(gateway):
         assert (len(outcome.changes), AttachmentPoint.objects.get().mode) == (change_count, "routed")
 
 
-@pytest.mark.parametrize(("rules", "blocked"), [(["deny 10.11.1.7 to any"], []), ([], ["10.11.1.7"])])
+@pytest.mark.parametrize(
+    ("rules", "blocked"),
+    [(["deny 10.11.1.7 to any"], []), (["deny site:shop to internet"], []), ([], ["10.11.1.7"])],
+)
 def test_a_nat_and_a_denial_that_it_would_hide_exclude_each_other(attached, rules, blocked):
     def deny(rules, blocked):
         settings = {"gateway": GATEWAY, "zone_policy": "shop", "blocked_hosts": blocked}
@@ -112,12 +115,12 @@ def test_a_nat_and_a_denial_that_it_would_hide_exclude_each_other(attached, rule
 
     chain = runnable("edge", ("nat",), attachment=GATEWAY, match={"src": "10.11.1.0/25"})
     deny(rules, blocked)
-    with pytest.raises(InvalidInputError, match=r"nat would hide 10\.11\.1\.7/32 from the zone rules"):
+    with pytest.raises(InvalidInputError, match=r"nat would hide 10\.11\.1\..* from the zone rules"):
         deployed(chain)
     harmless = ["network:lan", "10.11.1.200", "0.0.0.0/0"]
     deny([*(f"deny {source} to any" for source in harmless), "allow 10.11.1.7 to any"], [])
     deployed(chain)
-    with pytest.raises(ConfigError, match=r"nat of the chain edge translates 10\.11\.1\.7/32"):
+    with pytest.raises(ConfigError, match=r"nat of the chain edge translates 10\.11\.1\."):
         deny(rules, blocked)
 
 
