@@ -56,7 +56,7 @@ class Changes:
             self.replan(name)
 
     def _definition(self, name):
-        rules = [{"action": "deny", "dst_port": self.denied}, {"src": "10.1.0.0/24"}]
+        rules = [{"action": "deny", "dst_port": self.denied}, {"action": "allow", "src": "10.1.0.0/24"}]
         backends = [{"address": f"198.51.100.{last}"} for last in self.backends]
         address, type_, params = {
             "out": (WEB, "nat", {"inside": "10.1.0.0/24", "public": "203.0.113.1"}),
