@@ -490,6 +490,7 @@ MANIFEST = AppManifest(
                 "wan.ClassRates",
                 "wan.ReservationReport",
                 "wan.LanReport",
+                "wan.KeptFirewall",
             ],
             "one row per object, deleted with it",
         ),

@@ -174,4 +174,4 @@ def test_an_example_uses_only_what_the_manual_lists(package):
 
 def test_the_snapshot_guards_what_the_examples_import(release, examples):
     guarded = json.loads((SNAPSHOTS / f"{release}.json").read_text())["signatures"].keys()
-    assert "nfvportal.accounts.access:Role" in imported_names(examples) <= guarded
+    assert "nfvportal.plugins:AgentRole" in imported_names(examples) <= guarded

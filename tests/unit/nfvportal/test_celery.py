@@ -194,7 +194,10 @@ def test_long_jobs_hold_up_nothing_else() -> None:
     }
     assert sorted(chain.from_iterable(queues.values())) == sorted(QUEUES)
     assert queues["worker-jobs"] == ["jobs"]
-    assert {row.task for row in registry().schedule if row.queue == "jobs"} == {"health.heartbeat_jobs"}
+    assert {row.task for row in registry().schedule if row.queue == "jobs"} == {
+        "health.heartbeat_jobs",
+        "health.back_up",
+    }
 
 
 @pytest.mark.slow

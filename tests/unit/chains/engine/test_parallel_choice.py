@@ -27,7 +27,10 @@ CONSTANTS = (CostConstants(), CostConstants(hop_us=40, local_hop_us=130, wake_us
 
 def chain_with(slugs: str, **options: object) -> Chain:
     types = known_types({})
-    nfs = [{"name": f"nf-{index}", "type": slug, **options} for index, slug in enumerate(slugs.split())]
+    nfs = [
+        {"name": f"nf-{index}", "type": slug, "is_mptcp_aware": False, **options}
+        for index, slug in enumerate(slugs.split())
+    ]
     return chain_of(definition_parse({"name": "c", "nfs": nfs, "rate_pps": 200}), types)
 
 

@@ -79,6 +79,7 @@ WORK = [
     ("mptcp.expire", [row("mptcp.Verdict", expires_at=FUTURE)]),
     ("slices.advance", [row("slices.Slice", due_s=NOW)]),
     ("slices.assure", [row("slices.Slice")]),
+    ("slices.wake", [row("slices.Slice", state="pending", failure_count=1)]),
     ("wan.delete_released", [row("wan.Reservation", released_at=NOW)]),
     ("wan.reconcile", [row("wan.SitePair")]),
     ("wan.reconcile", [row("wan.Standby")]),
