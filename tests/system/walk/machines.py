@@ -52,7 +52,7 @@ ALLOTTED = (
     r"|(?<=metric )\d{10}|(?<=link_)\d+"
 )
 TUNNEL_ADDRESSES = r", '169\.254\.[-./\d]+'"  # in a set, nft merges those that happen to be adjacent
-FORMER_UPLINK = """, '"wan3"'"""  # the firewall remembers it
+FORMER_UPLINK = r""", '("wan3"|198\.51\.100\.(76|140)/30)'"""  # the firewall remembers it
 # Ports stay as they were set up, and a host stays with a backup provider while it has flows there.
 # The agent keeps its own routes to the portal (protocol 219) for ten minutes.
 MAY_STAY = (
