@@ -57,7 +57,7 @@ FORMER_UPLINK = r""", '("wan3"|198\.51\.100\.(76|140)/30)'"""  # the firewall re
 # The agent keeps its own routes to the portal (protocol 219) for ten minutes.
 MAY_STAY = (
     r"fe80:|ff00::/8|^link lanb|wall[01]|^qdisc noqueue|172\.31\.0\.3|promote_secondaries"
-    r"|chain break_out . ip saddr|proto 219"
+    r"|chain by_host . ip saddr [^&]|proto 219"
 )
 
 
