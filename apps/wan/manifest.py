@@ -167,7 +167,7 @@ MANIFEST = AppManifest(
             30,
             PAIR_PAGE,
             impact="lost all links",
-            description="All links of a site pair are down, or neither probes nor traffic arrive. "
+            description="All links of a site pair are down, or no probes, traffic or ping replies arrive. "
             "Check the gateways and their uplinks.",
         ),
         "wan.headquarters_lost": AlarmKind(
@@ -227,7 +227,7 @@ MANIFEST = AppManifest(
             PAIR_PAGE,
             impact="cannot fail over",
             description="Only one of three or more links works, or a gateway receives no probes although traffic "
-            "arrives. Check the failed links, and that firewalls allow the probe port.",
+            "or ping replies arrive. Check the failed links, both agents, and that firewalls allow the probe port.",
         ),
         "wan.forwarding_blocked": AlarmKind(
             "Firewall drops site traffic",

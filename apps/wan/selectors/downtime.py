@@ -18,6 +18,7 @@ from apps.wan.selectors import former_links_of, links_of_user
 from apps.wan.selectors.history import sql_rows
 from nfvportal.portal.accounts.access import AnyUser
 
+LOSS_COLUMNS = ("is_branch", "began_at", "ended_at", "is_excused", "has_forwarded", "forwarded_until")
 _FIRST_HOURS = """
     SELECT link, date_part('epoch', (SELECT min(hour) FROM wan_linkhour WHERE wan_link_id = link)) AS at_s
     FROM unnest(%s::bigint[]) AS link
@@ -155,14 +156,18 @@ def _losses(
         Q(ended_at=None) | Q(ended_at__gt=since - margin), site__in=list(sites), began_at__lt=until + margin
     )
     losses = defaultdict[tuple[int, str], list[Loss]](list)
-    columns = ("is_branch", "began_at", "ended_at", "is_excused", "has_forwarded", "forwarded_until")
-    for site_id, pair, is_branch, began, ended, is_excused, has_forwarded, forwarded in rows.values_list(
-        "site", Coalesce("pair__name", "pair_name"), *columns
+    for site_id, pair, *values in rows.values_list(
+        "site", Coalesce("pair__name", "pair_name"), *LOSS_COLUMNS
     ):
-        forwarded_until_s = _end_s(forwarded) if has_forwarded else -inf
-        loss = Loss(is_branch, began.timestamp(), _end_s(ended), is_excused, forwarded_until_s)
-        losses[site_id, pair].append(loss)
+        losses[site_id, pair].append(loss_of(values))
     return losses
+
+
+def loss_of(values: Iterable[Any]) -> Loss:
+    """Return the report whose ``LOSS_COLUMNS`` have these values."""
+    is_branch, began, ended, is_excused, has_forwarded, forwarded = values
+    forwarded_until_s = _end_s(forwarded) if has_forwarded else -inf
+    return Loss(is_branch, began.timestamp(), _end_s(ended), is_excused, forwarded_until_s)
 
 
 def _end_s(at: datetime | None) -> float:

@@ -63,12 +63,14 @@ def _forwarding_message(gateway: Device, found: Sequence[Mapping[str, Any]]) -> 
     return message
 
 
-def offline_fault(pair: SitePair) -> str:
+def offline_fault(pair: SitePair, *, is_forwarding: bool) -> str:
     """Return what offline agents mean for a pair that receives no probes; empty if none is offline."""
     names = [gateway.name for gateway in _gateways(pair) if gateway.status == DeviceStatus.OFFLINE]
     if not names:
         return ""
     who = f"agent of {names[0]} is" if len(names) == 1 else f"agents of {' and '.join(names)} are"
+    if is_forwarding:
+        return f"The {who} offline. Its gateway still replies on the links in use, but cannot fail over."
     return (
         f"The {who} offline: stopped, or the site has lost power or all uplinks. "
         "If only the agent has stopped, traffic may still pass, but without failover."

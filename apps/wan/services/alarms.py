@@ -25,6 +25,7 @@ from apps.wan.selectors.faults import (
 from apps.wan.selectors.headquarters import headquarters_in_use, lost_headquarters, lost_origin
 from apps.wan.selectors.internet import provider_data, provider_faults
 from apps.wan.selectors.quality import POOR_MINUTES, poor_links
+from apps.wan.selectors.silent_peers import SilentPeers, silent_peers
 from apps.wan.specs.gateway import interfaces_of, pair_problem, proxy_problem
 from apps.wan.specs.internet import needs_proxy
 from nfvportal.portal.alarms.models import Alarm
@@ -56,6 +57,7 @@ class Cause:
 
     ``is_unconfirmed``: no link is known to have failed; the gateways only receive no probes from each other.
     ``may_be_over``: the report that ends it may be among the waiting events.
+    ``awaits_pings``: a gateway's pings may still show that only its peer's agent has stopped.
     ``origins``: what else it may share with the alarms of other pairs, which are then notified together.
     """
 
@@ -68,6 +70,7 @@ class Cause:
     is_unconfirmed: bool = False
     origins: tuple[str, ...] = ()
     may_be_over: bool = False
+    awaits_pings: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +83,7 @@ class Surroundings:
     lost_headquarters: Collection[int]
     headquarters_in_use: Mapping[int, SitePair]
     poor_links: Mapping[int, float]
+    silent_peers: SilentPeers
 
 
 def alarms_compare(pairs: Iterable[SitePair], *, read_at: datetime, checks_settings: bool) -> None:
@@ -130,7 +134,7 @@ def alarms_compare(pairs: Iterable[SitePair], *, read_at: datetime, checks_setti
         for cause in causes.values()
         for pair in [rows[cause.key.split("/")[0]]]
         if not (cause.is_unconfirmed and starting & {pair.gateway_a_id, pair.gateway_b_id})
-        if not (cause.may_be_over and is_behind)
+        if not (cause.may_be_over and is_behind) and not cause.awaits_pings
     ]
     alarms_update(reported=reported, reworded=reworded, cleared=cleared)
 
@@ -145,6 +149,11 @@ def _surroundings(pairs: Collection[SitePair]) -> Surroundings:
             for row in pair.links.all()
         )
     }
+    unprobed = [
+        pair
+        for pair in pairs
+        if any(state.state == "unknown" for row in pair.links.all() for state in row.states.all())
+    ]
     return Surroundings(
         interfaces_of(pairs),
         findings_of(pairs),
@@ -152,6 +161,7 @@ def _surroundings(pairs: Collection[SitePair]) -> Surroundings:
         lost_headquarters(troubled),
         headquarters_in_use(pairs),
         poor_links([row.pk for pair in pairs for row in pair.links.all()]),
+        silent_peers(unprobed),
     )
 
 
@@ -221,7 +231,9 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
         origins = (f"the address of {pair.gateway_b.name}",)
         yield Cause("wan.private_endpoint", key, pair.name, words, origins=origins)
     faults = {row: fault for row in failed if (fault := link_fault(pair, row, findings))}
-    if seen["state"] == "unknown" and (offline := offline_fault(pair)):
+    is_unknown = seen["state"] == "unknown"
+    is_forwarding = is_unknown and pair.pk in around.silent_peers.forwarding
+    if is_unknown and (offline := offline_fault(pair, is_forwarding=is_forwarding)):
         seen["message"], faults = offline, {}
     for row in faults.keys() - bad.keys() if seen["state"] == "degraded" else ():  # it has never been up
         yield Cause("wan.link_down", f"{key}/{row.pk}", row.link.name, f"{seen['message']} {faults[row]}")
@@ -233,10 +245,11 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
     yield from _poor_quality(key, states, around.poor_links)
     down = [row for row, state in bad.items() if state.state == "down"]
     up_count = sum(link["state"] in WORKING for link in seen["links"])
-    is_unknown = seen["state"] == "unknown"
     words = " ".join([seen["message"], *list(faults.values())[:1]])
     cause = partial(Cause, key=key, subject=pair.name, words=words, is_unconfirmed=is_unknown and not down)
-    if seen["state"] == "down" or (is_unknown and any(states.values()) and not _is_carrying(pair)):
+    is_silent = is_unknown and any(states.values()) and not is_forwarding and not _is_carrying(pair)
+    if seen["state"] == "down" or is_silent:
+        cause = partial(cause, awaits_pings=is_silent and pair.pk in around.silent_peers.undecided)
         lost = (lost_origin(pair.gateway_b.name),) if pair.gateway_b_id in around.lost_headquarters else ()
         if other := around.headquarters_in_use.get(pair.pk):
             words = f"{pair.gateway_a} cannot reach {pair.gateway_b}, and uses {other.gateway_b}."

@@ -73,8 +73,12 @@ _TRIM: Final = f"""
 
 
 @transaction.atomic
-def losses_record(events: Sequence[Event]) -> None:
-    """Take ``EVENTS``, oldest first, before the states that follow them. Safe to repeat."""
+def losses_record(events: Sequence[Event]) -> set[int]:
+    """Take ``EVENTS``, oldest first, before the states that follow them. Safe to repeat.
+
+    Returns:
+        The site pairs whose silent gateway has begun or ceased to count as forwarding.
+    """
     pairs = _pairs_of(events)
     timed = [
         (pairs[key], event, _moment(event))
@@ -82,7 +86,7 @@ def losses_record(events: Sequence[Event]) -> None:
         if (key := (event.device_id, event.data.get("pair"))) in pairs
     ]
     if not timed:
-        return
+        return set()
     recent = Q(ended_at=None) | Q(ended_at__gte=min(at for _, _, at in timed)) | Q(is_estimate=True)
     known = defaultdict[tuple[Any, bool], list[PeerLoss]](list)
     for row in PeerLoss.objects.filter(recent, pair__in={pair["pair_id"] for pair, _, _ in timed}):
@@ -107,6 +111,7 @@ def losses_record(events: Sequence[Event]) -> None:
     PeerLoss.objects.bulk_create([row for rows in known.values() for row in rows if row.pk is None])
     for gateway_id, at in begun_at.items():
         _excuse_if_shared(gateway_id, at)
+    return {row.pair_id for row in changed if row.pair_id and row.ended_at is None}
 
 
 def _take_forwarding(loss: PeerLoss, event: str, at: datetime) -> bool:

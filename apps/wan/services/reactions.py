@@ -56,7 +56,7 @@ def gateway_events_record(events: Sequence[Event]) -> None:
             )
         )
     if silences := [event for event in events if event.type in peer_losses.EVENTS]:
-        peer_losses.losses_record(silences)
+        changed |= peer_losses.losses_record(silences)
     reports = failovers.link_reports(events)
     changed |= failovers.link_reports_record(reports)
     reasons = {each.link.pair_id: f"{each.data['link']} {each.kind}" for each in reports if each.kind}

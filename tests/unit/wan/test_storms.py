@@ -103,7 +103,8 @@ def test_the_samples_of_all_gateways_are_stored_together(django_assert_max_num_q
 def test_a_silent_site_overtakes_a_storm_and_bookkeeping_waits(monkeypatch):
     monkeypatch.setattr(bulk_reactions, "BATCH_SIZE", 3)
     monkeypatch.setattr(bulk_reactions, "STORM_FROM_EVENTS", 5)
-    silence = [report("hq-gw", "wan.all_silent", pair="b12-hq"), state(12, "unknown", "hq-gw")]
+    unanswered = report("hq-gw", "wan.all_silent", pair="b12-hq", since_s=time.time() - 15)
+    silence = [unanswered, state(12, "unknown", "hq-gw")]
     agent_events_store([*map(failure, NUMBERS[:-1]), *silence])
     cache.delete("storm:test")
     assert [bulk_reactions.yields_to_storm("test") for _ in range(2)] == [False, True]
