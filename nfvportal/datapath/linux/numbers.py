@@ -183,4 +183,5 @@ GUARD_WITNESS_END: Final = _hook("Guard: clear that mark", "postrouting", 1_002)
 DIVERSION_MARKING: Final = _hook("Attachment points: mark packets to divert", "postrouting", 1_003)
 
 CHAIN_EGRESS: Final = _hook("Attachment points: divert to the chains", "egress", -500)
+BLOCKED_HOSTS_EGRESS: Final = _hook("Zones: blocked hosts behind a chain", "egress", -499)
 QUEUE_EGRESS: Final = _hook("Upload queues", "egress", 400)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.shared.rows import batches_of
 from apps.wan.agent.zones.blocked_addresses import BlockedAddresses
+from apps.wan.agent.zones.blocked_frames import BlockedFrames
 from apps.wan.agent.zones.firewall_log import FirewallLog
 from apps.wan.agent.zones.preview import ended_connections
 from apps.wan.agent.zones.rules import TABLE, Site, zone_tables
@@ -27,7 +28,8 @@ class ZonesPart(Part):
         self._table, self._guard = NftTable(TABLE), Guard(context.state_dir, "zones")
         self._texts = "", ""
         self._log: FirewallLog | None = None
-        self._blocked = BlockedAddresses()
+        self._blocked, self._frames = BlockedAddresses(), BlockedFrames()
+        self._live: Site | None = None
 
     async def reconcile(self) -> None:
         """Install the rules before the networks get their addresses."""
@@ -37,15 +39,15 @@ class ZonesPart(Part):
         has_moved = await asyncio.to_thread(self._blocked.follow, state.settings.lan.blocked_hosts)
         if state.is_new or has_moved:
             site = self._site()
-            live = replace(site, blocked_addresses=self._blocked.addresses)
+            self._live = replace(site, blocked_addresses=self._blocked.addresses)
             # The guard's rules outlast a reboot, after which other hosts may have these addresses.
-            self._texts = zone_tables(live), zone_tables(site, self._guard.table)
+            self._texts = zone_tables(self._live), zone_tables(site, self._guard.table)
         with self.protecting():
             await asyncio.to_thread(self._install)
 
     async def withdraw(self) -> None:
         """Remove the rules."""
-        self._texts = "", ""
+        self._texts, self._live = ("", ""), None
         await asyncio.to_thread(self._install)
 
     async def preview(self, lan: LanSpec, internet_modes: list[str] | None) -> EndedConnections:
@@ -61,6 +63,7 @@ class ZonesPart(Part):
     def _install(self) -> None:
         if self._table.ensure(self._texts[0]):
             self._log = FirewallLog(self.state.settings.lan.rules) if self._texts[0] else None
+        self._frames.ensure(self._live)
         self._guard.ensure(self._texts[1])
 
     def _report(self, log: FirewallLog) -> None:

@@ -1,0 +1,69 @@
+"""A WAN gateway's Block, for a host behind a chain's NAT."""
+
+import asyncio
+import select
+
+import pytest
+
+from apps.wan.agent.gateway import Gateway
+from nfvportal.datapath.linux.syscalls import inside_network
+from tests.device.chains.agent.attachment.box import ROUTER, SERVER, _socket, running_box
+from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
+from tests.device.chains.agent.attachment.offloading import _prerequisites as _prerequisites
+from tests.device.chains.agent.attachment.offloading import needs_bpf
+from tests.device.chains.agent.foreign_bed import with_tool
+from tests.device.chains.agent.rack_chains import chain_of
+from tests.device.in_namespace import ip
+from tests.support.waiting import wait_until
+from tests.unit.wan.agent.specs import Context
+
+MAC, BURST_COUNT = "02:00:00:00:03:10", 300
+
+
+def passes(sender, receiver):
+    """Send a burst, and return whether any of it arrives."""
+    for _ in range(BURST_COUNT):
+        sender.send(bytes(1000))
+    arrived = []
+    while select.select([receiver], [], [], 0.05 if arrived else 0.5)[0]:
+        arrived.append(receiver.recv(1000))
+    return bool(arrived)
+
+
+@with_tool("nft")
+@pytest.mark.parametrize("offloads_flows", [False, pytest.param(True, marks=needs_bpf)])
+def test_a_block_ends_a_translated_stream_in_both_directions(tmp_path, offloads_flows):
+    async def block():
+        context = Context()
+        context.state_dir = tmp_path / "gateway"
+        context.state_dir.mkdir()
+        gateway = Gateway(context)
+        try:
+            await gateway.apply({"pairs": [], "lan": {"blocked_hosts": ["02:00:00:00:03:77"]}})
+            wait_until(is_flowing, "the stream runs")
+            await gateway.apply({"pairs": [], "lan": {"blocked_hosts": [MAC]}})
+            assert (passes(server, client), passes(client, server)) == (False, False)
+            box.transfer(ROUTER, 1000)
+            await gateway.apply({"pairs": []})
+            assert passes(client, server)
+            assert passes(server, client)
+        finally:
+            await gateway.withdraw()
+            await gateway.close()
+
+    def is_flowing():
+        has_passed = passes(client, server) and passes(server, client)
+        return has_passed and (not offloads_flows or all(box.samples()["offloaded_flows"]))
+
+    with running_box(tmp_path, is_router=True) as box:
+        with inside_network(box.client):
+            ip(f"link set eth0 address {MAC}")
+        box.deploy(chain_of(NAT), offloads_flows=offloads_flows)
+        box.wait_passes()
+        with _socket(box.client, SERVER) as client, _socket(box.server, SERVER) as server:
+            server.bind((SERVER, 0))
+            client.connect(server.getsockname())
+            client.send(b"x")
+            server.connect(server.recvfrom(1)[1])
+            assert server.getpeername()[0] == PUBLIC
+            asyncio.run(block())
