@@ -34,8 +34,7 @@ def test_links_that_one_end_does_not_hear_are_not_up(operator: Operator) -> None
 
 
 def test_branches_reach_each_other_by_way_of_the_headquarters(bed, operator: Operator) -> None:
-    for name in ("b1", "b2-hq"):
-        operator.change_pair(name, remote_prefixes=["10.20.0.0/24", "10.8.0.0/13"], hold_max_s=1)
+    operator.post("wan/gateway-routing", {"gateway": "hq-gw", "connects_branches": True})
     bed.serve("b2-host", "echo")
     wait_answered("b1-host", "10.12.1.10")
 

@@ -90,7 +90,8 @@ def test_specs_name_interfaces_peers_operators_and_each_function_once(fabric: De
     ]  # fmt: skip
     balancer = next(nf for nf in instances if nf["type"] == "load_balancer")
     assert balancer == {
-        "instance": "web-vpn/load-balancer", "type": "load_balancer", "params": PARAMS["load_balancer"],
+        "instance": "web-vpn/load-balancer", "type": "load_balancer",
+        "params": PARAMS["load_balancer"] | {"checks_backends": True},
         "path": row.chain.path, "indexes": {"1": 3, "2": 3}, "writes": ["ip_src", "ip_dst"],
         "may_drop": True,
     }  # fmt: skip
@@ -392,7 +393,7 @@ def test_two_chains_that_change_at_once_both_end_in_the_specs(fabric: Devices) -
     for thread in threads:
         thread.join()
     assert {row["chain"] for row in classifier()["paths"]} == {"a", "b", "c"}
-    assert len({row["path"] for row in classifier()["paths"]}) == 3
+    assert len({row["path"] for row in classifier()["paths"] if not row.get("is_return")}) == 3
 
 
 @pytest.mark.django_db

@@ -80,6 +80,7 @@ CHAIN = {
     "replan": "off",
     "fails_over": True,
     "priority": -3,
+    "skips": ["web-vpn"],
     "is_one_way": True,
     "keeps_awake": True,
     "attachment": "dc-classifier",
