@@ -13,6 +13,7 @@ from nfvportal.datapath.linux.icmp import HAS_MAGIC
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, quoted
 from nfvportal.datapath.linux.numbers import (
     GUARD_RESERVATIONS,
+    PROXY_MARK,
     RESERVATION_AFTER_NAT,
     RESERVATION_MARKING,
     RESERVATION_PROBES,
@@ -40,7 +41,11 @@ def guard_text(pairs: Collection[PairSpec], table: str) -> str:
     """Return the guard's tables: without its mark, traffic that requires encryption takes no other link."""
     lines = []
     for version, family in FAMILIES.items():
-        if drops := [rule for pair in pairs for rule in _unencrypted(pair, version)]:
+        if drops := [
+            f"oifname {others} {match} {_DROP}"
+            for pair in pairs
+            for match, others in _encrypted_only(pair, version)
+        ]:
             forward = chain("forward", GUARD_RESERVATIONS, f"{IS_RESERVED} accept", *drops)
             lines += [f"table {family} {table} {{", forward, *_reassembly(pairs), "}"]
     return "\n".join(lines)
@@ -71,9 +76,23 @@ def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
             yield chain("translated", RESERVATION_AFTER_NAT, f"meta mark 0 ct status snat,dnat {jumps[-1]}")
     yield chain("arrive", RESERVATION_MARKING, f"meta mark {HAIRPIN_MARK:#x} accept", *jumps)
     yield from _reassembly(pairs)
+    yield from _ending_proxied(pairs, version)
 
 
-def _unencrypted(pair: PairSpec, version: int) -> Iterator[str]:
+def _ending_proxied(pairs: Iterable[PairSpec], version: int) -> Iterator[str]:
+    """The proxy uses every link, so it must get no more data of older connections that now require encryption."""
+    if rules := [
+        f"{match} fib daddr oifname {_interfaces([pair])} goto end_proxied"
+        for pair in pairs
+        for match, _ in _encrypted_only(pair, version)
+    ]:
+        # The host's own reset ends the proxy's half.
+        yield chain("end_proxied", "", "tcp flags & rst == 0 reject with tcp reset")
+        yield chain("proxied", RESERVATION_AFTER_NAT, f"meta mark != {PROXY_MARK:#x} accept", *rules)
+
+
+def _encrypted_only(pair: PairSpec, version: int) -> Iterator[tuple[str, str]]:
+    """Yield each match that requires encryption, with the interfaces of the links that it may not use."""
     family, own = FAMILIES[version], branch_prefixes(pair, version)
     remote = _collapsed(pair.remote_prefixes, version)
     if not own or (pair.side == "a" and not remote):
@@ -87,7 +106,7 @@ def _unencrypted(pair: PairSpec, version: int) -> Iterator[str]:
         others = [link.interface for link in pair.links if link.name not in each.links]
         if each.requires_encryption and others:
             for conditions in reservation_matches(each, pair.side, version):
-                yield f"oifname {quoted(others)} {ends} {conditions} {_DROP}"
+                yield f"{ends} {conditions}", quoted(others)
 
 
 def _reassembly(pairs: Iterable[PairSpec]) -> Iterator[str]:
