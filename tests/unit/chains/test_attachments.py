@@ -19,6 +19,7 @@ from apps.chains.services.plans import plan_make, servers_at_hand
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
 from tests.support.chains import (
+    PARAMS,
     agent_event,
     box_make,
     chain_make,
@@ -250,7 +251,11 @@ def test_the_pages_add_change_and_remove_an_attachment_point():
 )
 def test_paths_get_the_shortcuts_that_their_nfs_allow(kind, is_on, wanted):
     box_make("box", offloads_flows=is_on)
-    deployed(runnable("edge", ["monitor", kind]))
+    nfs = [
+        {"name": name, "type": name, "params": PARAMS.get(name, {}), "is_mptcp_aware": False}
+        for name in ("monitor", kind)
+    ]
+    deployed(chain_make("edge", nfs=nfs))
     paths = desired_spec("box", "chains.classifier")["paths"]
     assert [(path["long_frames"], path["is_offloadable"]) for path in paths] == [wanted] * 2
 

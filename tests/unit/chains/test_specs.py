@@ -72,9 +72,9 @@ def test_replies_meet_the_same_instances_in_reverse_order_unless_the_chain_is_on
     (server,) = row.servers
     held = parse_server_spec(desired_spec(server, "chains.server"))
     (back,) = [one for one in held.paths if one.is_return]
-    assert [operator.nf_index for operator in back.table.operators] == [2, 0, None]
+    assert [operator.nf_index for operator in back.table.operators] == [2, 1, 0, None]
     places = {nf.instance: nf.places for nf in held.nfs}
-    assert places["web-vpn/monitor"] == [(path, 1, 0, 1)]
+    assert places["web-vpn/monitor"] == [(path, 1, 0, 1), (return_number(path), 1, 0, 1)]
     assert places["web-vpn/nat"] == [(path, 1, 0, 0), (return_number(path), 1, 0, 0)]
     definition = {**definition_of(row.chain), "is_one_way": True}
     deployed(chain_update(name=row.chain.name, definition=definition, actor=None))
@@ -136,10 +136,12 @@ def test_the_paths_of_a_chain_that_replies_say_so(fabric: Devices) -> None:
 
 
 def test_both_directions_puts_an_nf_on_the_return_path(fabric):
-    both = {"rate_bps": 10**7, "both_directions": True}
-    nfs = [{"name": "limit", "type": "rate_limiter", "params": both}, {"name": "count", "type": "monitor"}]
+    nfs = [
+        {"name": "limit", "type": "rate_limiter", "params": {"rate_bps": 10**7}},
+        {"name": "count", "type": "monitor", "params": {"both_directions": False}},
+    ]
     row = deployed(chain_make("edge", nfs=[{**nf, "pinned_server": "dc-server-1"} for nf in nfs]))
     count, limit = parse_server_spec(server_spec(fabric["dc-server-1"])).nfs
     assert (count.return_path, limit.return_path) == (0, return_number(row.chain.path))
-    assert limit.params == {"rate_bps": 10**7}, "older agents would reject it"
+    assert limit.params == {"rate_bps": 10**7}
     assert len({nf.key for nf in by_direction([limit])}) == 2
