@@ -27,7 +27,8 @@ def modules_in(*listing):
 
 
 def test_each_former_path_yields_todays_module():
-    former = set(modules_in("ls-tree", "-r", "--name-only", "2019441")) - set(modules_in("ls-files"))
+    before, after = (modules_in("ls-tree", "-r", "--name-only", each) for each in ("2019441", "9164936d"))
+    former = set(before) - set(after)
     assert len(former) > 400
     for name in sorted(former):
         module = import_module(current_name(name))
