@@ -33,6 +33,6 @@ def test_help_describes_the_commands_of_the_enabled_apps() -> None:
         [sys.executable, "-m", "nfvportal"], env=env, text=True, capture_output=True, check=True
     )
     described = dict(re.findall(r"(?m)^  (\w+) +(\S.*)$", done.stdout))
-    assert described["backup"] == "Back up the database and keys to one file."
+    assert described["backup"] == "Back up the database, keys and settings to one file."
     assert {"up", "gameday", "changepassword"} <= described.keys()
     assert not {"chain", "associate", "makemigrations"} & described.keys()
