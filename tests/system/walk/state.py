@@ -98,7 +98,8 @@ def is_valid(state):
 
 def _is_valid_branch(state, site):
     if state[f"{site}.deleted"]:
-        needs_pair = any(state.get(f"{site}.{name}") for name in ("slice", "reservation", "standby"))
+        names = ("slice", "reservation", "standby", "forward1", "forward2")
+        needs_pair = any(state.get(f"{site}.{name}") for name in names)
         if needs_pair or any("site:hq" in rule for rule in state[f"{site}.rules"]):
             return False
     return state[f"{site}.cut"] in (None, *state[f"{site}.uplinks"])
