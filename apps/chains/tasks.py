@@ -112,10 +112,11 @@ def check_settings() -> None:
 
 
 def check_settings_work(_now: Expression) -> Work:
-    """Transparent attachment points, live chains, and alarms about either."""
+    """Transparent attachment points, live chains, failed deployments, and alarms about these."""
     return [
         setting_alarms.TRANSPARENT.all(),
         setting_alarms.LIVE.all(),
+        setting_alarms.FAILED_JOBS.all(),
         Alarm.objects.filter(kind__in=setting_alarms.KINDS, lasts=True),
     ]
 

@@ -234,6 +234,16 @@ ALARMS = {
         flaps=0,
         description="A network in a live chain's match was renamed or deleted. Under a new name, it skips the chain.",
     ),
+    "chains.not_deployed": AlarmKind(
+        "Chain is not deployed",
+        "warning",
+        0,
+        0,
+        "/chains/{chain}/",
+        flaps=0,
+        description="A deployment that a task, the editor or a file requested has failed. An earlier version may be "
+        "live. Fix the cause and apply the chain, or delete it.",
+    ),
     # The next three are no longer raised; declared so that stored alarms stay visible.
     "chains.sources_hidden": AlarmKind(
         "NAT hides denied hosts",

@@ -64,12 +64,13 @@ def attachments_check() -> None:
     classifiers = Device.objects.filter(
         pk__in={row.device_ids[CLASSIFIER] for row in rows}, roles__contains=[CLASSIFIER_ROLE]
     )
-    names = dict(classifiers.values_list("pk", "name"))
+    places = list(classifiers.values_list("pk", "name", "site"))
+    names, sites = {pk: name for pk, name, _ in places}, {pk: site for pk, _, site in places}
     failed = {names[pk]: f"{names[pk]}: {error}" for pk, error in attachment_errors(names).items()}
     failed |= {
         answer.device: f"{answer.device} failed: {answer.reason}"
         for answer in active_answers(names, CLASSIFIER_ROLE)
-        if answer.word in (AnswerWord.REFUSED, AnswerWord.INCOMPLETE)
+        if answer.word in (AnswerWord.REFUSED, AnswerWord.INCOMPLETE) and not answer.is_held
     }
     offline = classifiers.alias(active=active_status(CLASSIFIER_ROLE)).filter(active=DeviceStatus.OFFLINE)
     for device in offline.select_related("attachment_point"):
@@ -89,6 +90,7 @@ def attachments_check() -> None:
                 subject=row.chain.name,
                 words=words,
                 data={"chain": row.chain.name},
+                site_id=sites.get(row.device_ids[CLASSIFIER]),
             )
         elif key in reported:
             alarm_clear(kind=NOT_ATTACHED, key=key)

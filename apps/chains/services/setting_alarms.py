@@ -1,24 +1,30 @@
-"""Alarms for stored settings that a gateway's networks contradict."""
+"""Alarms for stored settings that a gateway's networks contradict, or that could not be deployed."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 from django.db import transaction
-from django.db.models import Q, QuerySet
+from django.db.models import Exists, OuterRef, Q, QuerySet
 
 from apps.chains.coverage import bridging_conflict
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.home_networks import home_net_schemas
-from apps.chains.mapping import named_networks, networks_at, planned_chain
-from apps.chains.models import AttachmentMode, AttachmentPoint, Deployment, NfType
+from apps.chains.mapping import definition_of, named_networks, networks_at, planned_chain
+from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deployment, DeploymentStatus, NfType
+from apps.chains.selectors.attachments import classifier_for
+from apps.chains.selectors.readiness import DEPLOY, last_failure
 from apps.chains.services.alarms import key_of
 from apps.chains.specs import CLASSIFIER_ROLE
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.jobs.models import Job, JobState
 
-KINDS: Final = ("chains.runs_routed", "chains.network_missing")
-RUNS_ROUTED, NETWORK_MISSING = KINDS
+KINDS: Final = ("chains.runs_routed", "chains.network_missing", "chains.not_deployed")
+RUNS_ROUTED, NETWORK_MISSING, NOT_DEPLOYED = KINDS
+FAILED_JOBS: Final = Job.objects.filter(kind=DEPLOY, state=JobState.FAILED)
 LIVE: Final = Deployment.objects.filter(is_active=True)
 TRANSPARENT: Final = AttachmentPoint.objects.filter(
     mode=AttachmentMode.TRANSPARENT, device__roles__contains=[CLASSIFIER_ROLE]
@@ -39,7 +45,7 @@ def naming_networks(rows: QuerySet[Deployment] = LIVE) -> Iterator[tuple[Deploym
 def settings_check() -> None:
     """Report the causes that last, and clear the others."""
     _servers_mark()
-    lasting = {*_report_modes(), *_report_networks()}
+    lasting = {*_report_modes(), *_report_networks(), *_report_failures()}
     for kind, key in Alarm.objects.filter(kind__in=KINDS, lasts=True).values_list("kind", "key"):
         if (kind, key) not in lasting:
             alarm_clear(kind=kind, key=key)
@@ -72,3 +78,22 @@ def _report_networks() -> Iterator[tuple[str, str]]:
             )
             alarm_report(kind=NETWORK_MISSING, key=key, subject=name, words=words, data={"chain": name})
             yield NETWORK_MISSING, key
+
+
+def _report_failures() -> Iterator[tuple[str, str]]:
+    """A request runs long after its user has left the page. A managed chain's owner reports its failure."""
+    names = set(FAILED_JOBS.values_list("params__chain", flat=True))
+    has_run = Deployment.objects.filter(
+        chain=OuterRef("pk"), plan__chain_version=OuterRef("version")
+    ).exclude(status=DeploymentStatus.FAILED)
+    for chain in Chain.objects.filter(~Exists(has_run), name__in=names, managed__isnull=True):
+        if error := last_failure(chain):
+            key, site_id = key_of(chain), None
+            with suppress(InvalidInputError):
+                site_id = classifier_for(definition_of(chain)).site_id
+            words = f"Its saved version does not protect any traffic, because its deployment failed: {error}"
+            data = {"chain": chain.name}
+            alarm_report(
+                kind=NOT_DEPLOYED, key=key, subject=chain.name, words=words, data=data, site_id=site_id
+            )
+            yield NOT_DEPLOYED, key

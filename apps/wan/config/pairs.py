@@ -11,6 +11,7 @@ from rest_framework import serializers
 
 from apps.wan.api.serializers import SitePairSerializer, StandbySerializer
 from apps.wan.config.gateway_section import GatewaySection
+from apps.wan.engine.internet_policy import HEADQUARTERS, LOCAL
 from apps.wan.formats.pair_spec import MAX_SUBNETS
 from apps.wan.forms import rows
 from apps.wan.models import SitePair, Standby
@@ -19,6 +20,7 @@ from apps.wan.services.default_subnets import defaults_choose
 from apps.wan.services.pairs import pair_delete, pair_fields, pair_fields_save
 from apps.wan.services.standbys import standby_delete, standby_save
 from apps.wan.specs.gateway import described_pairs
+from apps.wan.specs.internet import uses_mode
 from nfvportal.common.checks import fields_of, list_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import parse_flag, parse_whole
@@ -139,6 +141,8 @@ class SitePairs(Section):
     def dependents(self, row: SitePair) -> Iterator[str]:
         """Name the connection, and its reservations."""
         yield f"{row.gateway_a} loses its tunnels and routes to {row.gateway_b}. Its firewall stays."
+        if any(uses_mode(row, mode) for mode in (LOCAL, HEADQUARTERS)):
+            yield "If this is its last site pair, its hosts lose Internet access, and its port forwards stop."
         yield from (
             f"The bandwidth reservation {each.name} ends."
             for each in row.reservations.filter(released_at=None)

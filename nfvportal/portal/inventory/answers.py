@@ -81,7 +81,7 @@ class Answer:
     @property
     def is_held(self) -> bool:
         """Whether a newer spec waits for an update of the agent."""
-        return self.word == AnswerWord.INCOMPLETE and self.reason == HELD
+        return self.word == AnswerWord.INCOMPLETE and self.reason.endswith(HELD)
 
     @property
     def is_applied(self) -> bool:

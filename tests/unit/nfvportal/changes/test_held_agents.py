@@ -5,6 +5,7 @@ import pytest
 from apps.chains.seeds import catalogue_seed
 from apps.chains.services.deployment_requests import deployment_request, requests_advance
 from apps.chains.services.deployments import plan_check, removal_begin
+from apps.chains.services.losses import NOT_ATTACHED, attachments_check
 from apps.wan.models.lan import LanNetwork
 from nfvportal import __version__
 from nfvportal.common.errors import InvalidInputError
@@ -16,7 +17,7 @@ from nfvportal.portal.fleet.sessions import devices_online
 from nfvportal.portal.fleet.site_troubles import site_troubles
 from nfvportal.portal.fleet.southbound.session import GoOnline
 from nfvportal.portal.inventory.desired_states import marked_reconcile
-from nfvportal.portal.inventory.held import is_held
+from nfvportal.portal.inventory.held import HELD, is_held
 from nfvportal.portal.inventory.models import DesiredState, Device
 from nfvportal.portal.jobs.models import Job
 from tests.support.chains import deployed, devices_answer, plan_of, runnable
@@ -101,3 +102,22 @@ def test_chains_are_neither_deployed_nor_removed_and_a_request_waits(admin):
     connect(__version__)
     requests_advance()
     assert jobs.exists()
+
+
+def test_a_chain_on_a_held_device_counts_as_attached_until_the_device_is_offline(admin):
+    def sites():
+        attachments_check()
+        return list(Alarm.objects.filter(kind=NOT_ATTACHED, lasts=True).values_list("site_id", flat=True))
+
+    catalogue_seed()
+    Device.objects.filter(name=GATEWAY).update(roles=["wan.gateway", "chains.classifier", "chains.server"])
+    apply({"chains.attachment_points": [{"device": GATEWAY}]})
+    connect(__version__)
+    deployed(runnable("live", ("firewall",), attachment=GATEWAY))
+    gateway = connect("0.12.0")
+    apply({"chains.attachment_points": [{"device": GATEWAY, "on_failure": "open"}]})
+    marked_reconcile()
+    assert gateway.desired_states.get(role="chains.classifier").problem == HELD
+    assert sites() == []
+    Device.objects.filter(name=GATEWAY).update(status="offline")
+    assert sites() == [gateway.site_id]
