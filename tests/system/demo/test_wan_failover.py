@@ -12,10 +12,11 @@ from tests.support.waiting import wait_until
 
 SUBNET = 1
 SHIPPED_DETECTION = """
-from apps.wan.models import SitePair
+from apps.wan.models import DIRECT_PROBE_INTERVAL_MS, SitePair
 from nfvportal.portal.inventory.desired_states import devices_mark
 for pair in SitePair.objects.all():
-    for name in ("probe_interval_ms", "probe_multiplier", "hold_max_s"):
+    pair.probe_interval_ms = DIRECT_PROBE_INTERVAL_MS
+    for name in ("probe_multiplier", "hold_max_s"):
         setattr(pair, name, SitePair._meta.get_field(name).default)
     pair.save()
     devices_mark([pair.gateway_a_id, pair.gateway_b_id])

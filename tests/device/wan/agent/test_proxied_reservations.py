@@ -4,11 +4,11 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.device.wan.agent.connections import carries, connection, passes
 from tests.device.wan.agent.internet_bed import HOST, SERVER, internet_bed
 from tests.device.wan.agent.internet_probes import needs_root_and_wireguard
 from tests.device.wan.agent.lan_specs import apply
 from tests.device.wan.agent.reserved_load import reservation
-from tests.device.wan.agent.test_lan_in_lab import carries, connection, passes
 from tests.support.waiting import wait_until
 
 pytestmark = needs_root_and_wireguard
