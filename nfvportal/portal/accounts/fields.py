@@ -1,5 +1,6 @@
 """Columns of the database that only the portal can read."""
 
+import contextlib
 import json
 from typing import Any, ClassVar
 
@@ -7,7 +8,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.serializers.json import DjangoJSONEncoder
 from django.db import models
 
-from nfvportal.portal.accounts.sealing import seal, unseal
+from nfvportal.portal.accounts.sealing import seal, unseal, with_open_secrets, with_sealed_secrets
 
 
 class LostSecret(str):
@@ -47,3 +48,26 @@ class SealedJSONField(models.TextField):  # type: ignore[type-arg]  # its value 
         if isinstance(value, LostSecret):
             return value.sealed
         return None if value is None else seal(json.dumps(value, cls=DjangoJSONEncoder))
+
+
+class _StillSealed(dict[str, Any]):
+    """Settings that no key opens. They are stored again as they were."""
+
+
+class SettingsField(models.JSONField):
+    """An object whose secrets, told by their names, are sealed at rest."""
+
+    def from_db_value(self, value: Any, expression: Any, connection: Any) -> Any:
+        """Return what was stored."""
+        value = super().from_db_value(value, expression, connection)
+        try:
+            return with_open_secrets(value)
+        except (ImproperlyConfigured, RecursionError):  # early releases stored arguments of any depth
+            return _StillSealed(value)
+
+    def get_prep_value(self, value: Any) -> Any:
+        """Return the value with sealed secrets."""
+        if not isinstance(value, _StillSealed):
+            with contextlib.suppress(RecursionError):
+                value = with_sealed_secrets(value)
+        return super().get_prep_value(value)

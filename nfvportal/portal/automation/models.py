@@ -5,6 +5,7 @@ from django.contrib.postgres.fields import ArrayField
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 
+from nfvportal.portal.accounts.fields import SettingsField
 from nfvportal.portal.interfaces.models import ActionRun
 
 DAY_S = 86_400
@@ -40,7 +41,7 @@ class Rule(models.Model):
         default=300, validators=_between(1, DAY_S), help_text="The window in which events are counted."
     )
     action = models.CharField(max_length=64)
-    arguments = models.JSONField(default=dict, blank=True)
+    arguments = SettingsField(default=dict, blank=True)
     cooldown_s = models.PositiveIntegerField(
         default=60,
         validators=_between(0, 30 * DAY_S),

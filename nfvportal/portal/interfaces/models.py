@@ -5,6 +5,7 @@ from typing import Any
 from django.db import models
 
 from nfvportal.common.inputs.nested import value_text
+from nfvportal.portal.accounts.fields import SettingsField
 from nfvportal.portal.accounts.sealing import without_secrets
 
 
@@ -13,9 +14,9 @@ class ActionRun(models.Model):
 
     action = models.CharField(max_length=64)
     subject = models.CharField(max_length=200, blank=True)
-    input = models.JSONField(default=dict)
+    input = SettingsField(default=dict)
     output = models.JSONField(default=dict)
-    undo_input = models.JSONField(null=True, blank=True)
+    undo_input = SettingsField(null=True, blank=True)
     actor = models.CharField(max_length=150, blank=True)
     via = models.CharField(max_length=100, blank=True)
     idempotency_key = models.CharField(max_length=200, blank=True)

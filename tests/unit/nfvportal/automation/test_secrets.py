@@ -1,13 +1,18 @@
 """Secrets and deep nesting in a rule's arguments."""
 
 import json
+from importlib import import_module
 
 import pytest
+from cryptography.fernet import Fernet
+from django.apps import apps
+from django.db import connection
 
 from nfvportal.plugins import Action, Field
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.automation.models import Rule
 from nfvportal.portal.config.services import config_export
+from nfvportal.portal.interfaces.models import ActionRun
 from tests.support.automation import RULE, publish
 from tests.support.configuration import apply, assert_no_change, exported, rejected
 from tests.support.people import session_client, token_client
@@ -52,6 +57,32 @@ def test_a_secret_stays_only_while_its_destination_does(operator):
     document["automation_rules"][0]["arguments"]["url"] = "https://b.test"
     assert "must be given again" in rejected(document)
     assert Rule.objects.get().arguments == ARGUMENTS
+
+
+@pytest.mark.parametrize(
+    ("model", "column", "migration"),
+    [
+        (Rule, "arguments", "automation.migrations.0002_sealed_arguments"),
+        (ActionRun, "input", "interfaces.migrations.0002_sealed_inputs"),
+        (ActionRun, "undo_input", "interfaces.migrations.0002_sealed_inputs"),
+    ],
+)
+def test_the_database_holds_no_secret_in_plain_text(db, settings, model, column, migration):
+    def stored():
+        with connection.cursor() as cursor:
+            cursor.execute(f"SELECT {column}::text FROM {model._meta.db_table}")
+            return cursor.fetchone()[0]
+
+    model.objects.create(**{column: ARGUMENTS})
+    assert SECRET not in stored()
+    with connection.cursor() as cursor:
+        cursor.execute(f"UPDATE {model._meta.db_table} SET {column} = %s", [json.dumps(ARGUMENTS)])
+    import_module(f"nfvportal.portal.{migration}").secrets_seal(apps, None)
+    assert SECRET not in stored()
+    keys, settings.FIELD_KEYS = settings.FIELD_KEYS, [Fernet.generate_key()]
+    model.objects.get().save()
+    settings.FIELD_KEYS = keys
+    assert getattr(model.objects.get(), column) == ARGUMENTS
 
 
 def test_a_file_may_still_have_an_argument_in_plain_text(operator):
