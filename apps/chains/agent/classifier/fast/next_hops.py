@@ -2,10 +2,12 @@
 
 Paths that translate nothing have no host tables, which costs one comparison per packet. On the others, frames that keep
 their destination address keep their bytes. A chain's address has a MAC address of its own, made of that digest, so it
-survives restarts and new hardware. No host listens to it: a frame that would leave with it is dropped.
+survives restarts and new hardware. No host listens to it: a frame that would leave its chain with it is
+dropped.
 """
 
 import struct
+from collections.abc import Collection
 from typing import Final
 
 from nfvportal.datapath.plane.flow_table import KEY_BYTES, VALUE, flow_add, flow_get, number_table
@@ -22,12 +24,13 @@ from nfvportal.datapath.plane.memory import (
     store32,
     store64,
 )
-from nfvportal.datapath.plane.records import Record, room, word
+from nfvportal.datapath.plane.records import Record, room, word, words
 from nfvportal.datapath.plane.shared_memory import SharedMemory
 
 HOSTS_MAX: Final = 65_536
 _MAC_PREFIX: Final = 0x0E4E  # unicast, locally administered
 _MISSED_MAX: Final = 64
+_OWN_MAX: Final = 32  # an address for each NF
 # More packets than rings and slots can hold in flight.
 _DIGEST_COUNT: Final = 1 << 16
 
@@ -48,6 +51,8 @@ class Notes(Record):
 
     sources = word()  # the hosts that learn from its packets
     next_hops = word()  # the hosts that it sends to
+    own_count = word()
+    own = words(_OWN_MAX)  # digests of the addresses that its path translates
     digests = room(4 * _DIGEST_COUNT)  # by packet ID, of the destination that a packet entered with
 
 
@@ -62,10 +67,20 @@ def own_mac(address: bytes) -> bytes:
     >>> own_mac(bytes((203, 0, 113, 1))).hex(":")
     '0e:4e:cb:00:71:01'
     """
+    return struct.pack("!HI", _MAC_PREFIX, _digest_of(address))
+
+
+def _digest_of(address: bytes) -> int:
     digest = 0
     for (part,) in struct.iter_unpack("!I", address):
         digest = _mix(digest, part)
-    return struct.pack("!HI", _MAC_PREFIX, digest)
+    return digest
+
+
+def own_fields(addresses: Collection[bytes]) -> dict[int, int]:
+    """Return the fields of ``Notes`` that list a path's addresses."""
+    digests = [_digest_of(address) for address in addresses][:_OWN_MAX]
+    return {Notes.own_count: len(digests)} | {Notes.own + 8 * at: each for at, each in enumerate(digests)}
 
 
 @inlined
@@ -143,9 +158,19 @@ def readdress(notes: int, packet_id: int, frame: int, size: int) -> int:
         counter = hosts + _Hosts.no_next_hop
         if length == 4:
             _miss(hosts, load32(destination))
+    elif not _is_own(notes, entered):  # it may be for a later chain
+        return 1
     if net16(frame) != _MAC_PREFIX or net32(frame + 2) != entered:
         return 1
     store64(counter, load64(counter) + 1)
+    return 0
+
+
+@inlined
+def _is_own(notes: int, digest: int) -> int:
+    for number in range(load64(notes + Notes.own_count)):
+        if load64(notes + Notes.own + 8 * number) == digest:
+            return 1
     return 0
 
 

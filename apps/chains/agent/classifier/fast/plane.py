@@ -37,6 +37,7 @@ from apps.chains.agent.shared.reports import bins_of
 from apps.chains.agent.shared.runs import Device, Emit, PathRun, trace_hop
 from apps.chains.agent.shared.stage_ports import stage_name
 from apps.chains.engine.packets.replies import reply_frame
+from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.layers import Layer, tracked_paths
 from apps.chains.engine.plane.operators import Hop, OperatorKind
 from apps.chains.engine.plane.return_path import return_number
@@ -119,7 +120,7 @@ class ClassifierPlane:
         self._forks: dict[int, SharedMemory] = defaultdict(lambda: SharedMemory(Fork.BYTES))
         self._closed = SharedMemory(RouteRecord.BYTES)
         self.host_tables = (HostTable(), HostTable())
-        self._translating: Collection[int] = ()
+        self._translating: Collection[ChainAddress] = ()
         self.tracker = ConnectionTracker()
         self.follow(((), ()))
         self.hold()
@@ -165,16 +166,17 @@ class ClassifierPlane:
         stage = next((one for one in self._paths.values() if one.exit_port == port), None)
         return (stage, self._paths[stage.run.spec.path, stage.index + 1]) if stage else None
 
-    def translate(self, paths: Collection[int]) -> None:
-        """Readdress frames on these paths; for a return path, learn the hosts from its forward direction."""
-        self._translating = paths
+    def translate(self, addresses: Collection[ChainAddress]) -> None:
+        """Readdress frames on these addresses' paths; for a return path, learn the hosts from its forward one."""
+        self._translating, paths = addresses, {one.path for one in addresses}
         for (path, _), record in self._paths.items():
             learns = record.flow.side == INGRESS and return_number(path) in paths
             sources, next_hops = self.host_tables[INGRESS], self.host_tables[1 - record.flow.side]
             if record.segment and not record.segment.translates:
                 record.use(0, 0)
             else:
-                record.use(sources.address if learns else 0, next_hops.address if path in paths else 0)
+                own = [one.address for one in addresses if one.path == path]
+                record.use(sources.address if learns else 0, next_hops.address if own else 0, own)
 
     def use_readers(self, readers: Mapping[bytes, int]) -> None:
         """Note the longest frame that each neighbour announced. A path with any other server gets no stand-ins."""

@@ -6,10 +6,11 @@ chooses among the records of its routes as ``PathFlow.route_of`` does.
 """
 
 from collections import Counter
+from collections.abc import Collection
 from typing import Final
 
 from apps.chains.agent.classifier.fast.layer_table import LayerRecord, fork_of
-from apps.chains.agent.classifier.fast.next_hops import Notes, note_entry, readdress
+from apps.chains.agent.classifier.fast.next_hops import Notes, note_entry, own_fields, readdress
 from apps.chains.agent.classifier.fast.parking import Parking
 from apps.chains.agent.classifier.fast.replies import Replies, keep_original
 from apps.chains.agent.classifier.matching import (
@@ -314,9 +315,10 @@ class Route:
         )
         return is_decided and self.is_fed and not self.following
 
-    def use(self, sources: int, next_hops: int) -> None:
+    def use(self, sources: int, next_hops: int, own: Collection[bytes] = ()) -> None:
         """Learn sources into one host table and look next hops up in another, by their addresses; 0 for neither."""
-        self._memory.fill({Notes.sources: sources, Notes.next_hops: next_hops}, RouteRecord.notes)
+        tables = {Notes.sources: sources, Notes.next_hops: next_hops}
+        self._memory.fill(tables | own_fields(own), RouteRecord.notes)
 
     def link(self, layer: int, side: int) -> None:
         """Give what comes out to ``following``; else to the layers from one on, if any; else send it by a side."""

@@ -208,7 +208,7 @@ def classify(
             if not size or header_bytes(frame, seen) + mss_of(frame) > load64(work + Workspace.segment_max):
                 break
             packets = segments_of(frame, size - header_bytes(frame, seen))
-        elif not read_plain(frame, size, seen):
+        elif size > load64(work + Workspace.segment_max) or not read_plain(frame, size, seen):
             break
         record = load64(side + Side.record) or route_of(tracker, load64(side + Side.layers), frame, seen)
         if not record:

@@ -7,8 +7,10 @@ from dataclasses import replace
 from typing import Any
 
 from apps.chains.agent.hosts.programs.installed import manifest_named
+from apps.chains.engine.nfs import web_policy
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.formats.device_spec import NfSpec
+from apps.chains.formats.websites import URL_FILTER
 
 
 def merge_live(nfs: Iterable[NfSpec]) -> list[NfSpec]:
@@ -17,6 +19,8 @@ def merge_live(nfs: Iterable[NfSpec]) -> list[NfSpec]:
     for row in sorted(nfs, key=lambda nf: max(nf.indexes, default=0)):
         manifest = None if row.type in MAKERS else manifest_named(row.type, row.code)
         nf = replace(row, live=manifest.live) if manifest else row
+        if row.type == URL_FILTER:
+            nf = replace(row, live=web_policy.LIVE)
         if older := merged.pop(nf.key, None):
             indexes = {**older.indexes, **nf.indexes}
             nf = replace(nf, indexes=indexes, return_path=nf.return_path or older.return_path)

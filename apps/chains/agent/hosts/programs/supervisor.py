@@ -27,6 +27,8 @@ TICK_S: Final = 0.25
 # Watched files must be unchanged for this long, so that one is not loaded while it is being copied.
 SETTLE_S: Final = 1.0
 RETRY_AFTER_S: Final = 3.0
+# A passive program hangs if it counts none of so many heartbeats. Unlike a clock, they stop with a paused machine.
+UNSEEN_MAX: Final = 120
 
 
 class Supervisor(threading.Thread):
@@ -127,16 +129,28 @@ class Supervisor(threading.Thread):
         self._figures |= {"program_error": error.limit, "rejected_digest": digest}
 
     def _supervise(self, process: ProgramProcess) -> None:
-        reported = None
+        progress: int | None = None
+        reported, unseen_count = None, 0
         while True:
             process.require_alive()
-            if (figures := process.counters | self._figures) != reported:
+            if (figures := self._figures_of(process)) != reported:
                 self._report(reported := figures)
             if self._manifest.reload:
                 self._reload_if_changed(process)
             if isinstance(self._space, Space) and not self._manifest.is_inline:
                 self._space.put_heartbeat()
+                before, progress = progress, process.counters.get(self._manifest.progress)
+                unseen_count = unseen_count + 1 if progress == before else 0
+                if self._manifest.progress and unseen_count > UNSEEN_MAX:
+                    raise ChildProcessError(f"{self._manifest.program} no longer reads packets")
             time.sleep(TICK_S)
+
+    def _figures_of(self, process: ProgramProcess) -> dict[str, Any]:
+        """The counter of progress includes heartbeats, so it would tell users nothing."""
+        counters = {
+            name: count for name, count in process.counters.items() if name != self._manifest.progress
+        }
+        return counters | self._figures
 
     def _reload_if_changed(self, process: ProgramProcess) -> None:
         if (files := self._watched_files()) != self._files:
@@ -149,7 +163,7 @@ class Supervisor(threading.Thread):
             self._figures.pop(name, None)
         if self._attempted == self._loaded:  # a rejected change was taken back
             return
-        self._report(process.counters | self._figures)
+        self._report(self._figures_of(process))
         try:
             validate(self._manifest, self._manifest.checked(params), self._workspace.directory)
             configuration = self._workspace.prepare(digest, params, is_start=False)

@@ -58,16 +58,16 @@ def test_rings_are_replaced_when_the_mtu_outgrows_their_slots(tmp_path):
         assert box.forwarder_pid() == pid
 
 
-@pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
+@pytest.mark.parametrize(("is_router", "mtu"), [(False, 9000), (True, 9000), (True, 1800)])
 @in_namespace
-def test_hosts_with_jumbo_frames_learn_the_mtu_of_the_fabric(tmp_path, is_router):
+def test_hosts_with_jumbo_frames_learn_the_mtu_of_the_fabric(tmp_path, is_router, mtu):
     with running_box(tmp_path, is_router=is_router) as box:
         for name in ("fabric0", "fabric1"):
             ip(f"link set {name} mtu 1600")
         for host, name in ((box.client, "lan0"), (box.server, "wan0")):
-            ip(f"link set {name} mtu 9000")
+            ip(f"link set {name} mtu {mtu}")
             with inside_network(host):
-                ip("link set eth0 mtu 9000")
+                ip(f"link set eth0 mtu {mtu}")
         box.deploy(chain_of(("ids", "ids", {"signatures": [{"name": "marker", "pattern": "no-such-text"}]})))
         box.wait_passes()
         for target in (SERVER, SERVER_6):

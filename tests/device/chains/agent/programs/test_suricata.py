@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from apps.chains.agent.hosts.programs import supervisor
 from apps.chains.agent.hosts.programs.launch import validate
 from apps.chains.agent.hosts.programs.live import is_running
 from apps.chains.agent.hosts.programs.namespace import Space
@@ -87,6 +88,20 @@ def test_the_ids_alerts_once_and_never_drops(folder: Path) -> None:
         ("found MARKER", "high", "10.0.0.1", False),
         ("found LAST", "low", "fd00::1", False),
     ]
+    bed.close()
+
+
+@with_tool("suricata")
+def test_an_ids_that_hangs_is_restarted() -> None:
+    supervisor.UNSEEN_MAX = 40
+    bed = Bed("suricata_ids", {"rules": rule("MARKER", 1)})
+    bed.wait_for(rules_loaded=1)
+    assert "frames" not in bed.nf.figures
+    os.kill(bed.program_pid(), signal.SIGSTOP)
+    bed.until(lambda: bed.told("nf_restarted") and bed.host.is_ready, "it runs again")
+    assert "no longer reads packets" in bed.told("nf_failed")[0]["reason"]
+    bed.passed([datagram(b"MARKER")])
+    assert bed.alerts(1)
     bed.close()
 
 

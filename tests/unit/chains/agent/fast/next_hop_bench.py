@@ -7,6 +7,7 @@ from apps.chains.agent.classifier.matching import EGRESS, INGRESS, PathFlow
 from apps.chains.agent.shared.runs import Device
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
+from apps.chains.engine.plane.addresses import ChainAddress
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import Shim, shim_encode
@@ -29,7 +30,7 @@ def frame(src: str, dst: str, src_mac: bytes, dst_mac: bytes, tag: int | None = 
 class Bench:
     """A classifier with both directions of a chain; the test plays the network functions."""
 
-    def __init__(self, *translating: int) -> None:
+    def __init__(self, *translating: ChainAddress) -> None:
         self.device = Device(CLASSIFIER)
         self.device.own_mac = mac_of(CLASSIFIER)
         paths = Run(CHAIN, ROW, has_replies=True).path_specs()

@@ -6,6 +6,7 @@ import pytest
 
 from apps.chains.agent.classifier.fast.next_hops import own_mac
 from apps.chains.agent.classifier.matching import EGRESS, INGRESS
+from apps.chains.engine.plane.addresses import ChainAddress
 from tests.unit.chains.agent.fast.next_hop_bench import (
     BACK,
     HOST,
@@ -18,10 +19,12 @@ from tests.unit.chains.agent.fast.next_hop_bench import (
     frame,
 )
 
+NAT = ChainAddress(BACK, ip_address(PUBLIC).packed)
+
 
 @pytest.mark.parametrize("tag", [None, 5])
 def test_translated_replies_go_to_the_mac_address_that_their_host_last_sent_from(tag: int | None) -> None:
-    bench = Bench(BACK)
+    bench = Bench(NAT)
     for host, mac in (("10.0.0.1", HOST), ("10.0.0.2", OTHER), ("10.7.0.1", OTHER), ("10.0.0.1", OTHER)):
         request = frame(host, WEB, mac, ROUTER, tag)
         assert bench.through(THERE, request) == [request]
@@ -29,7 +32,7 @@ def test_translated_replies_go_to_the_mac_address_that_their_host_last_sent_from
 
 
 def test_frames_that_keep_their_destination_keep_their_bytes() -> None:
-    bench = Bench(BACK)
+    bench = Bench(NAT)
     bench.through(THERE, frame("10.0.0.1", WEB, HOST, ROUTER))
     for direct in (
         frame(WEB, "10.0.0.1", ROUTER, OTHER),
@@ -46,7 +49,7 @@ def test_a_path_that_is_not_listed_changes_no_mac_address() -> None:
 
 
 def test_without_a_next_hop_a_frame_keeps_its_mac_address_unless_that_is_the_chains() -> None:
-    bench, ours = Bench(BACK), own_mac(ip_address(PUBLIC).packed)
+    bench, ours = Bench(NAT), own_mac(ip_address(PUBLIC).packed)
     bench.through(THERE, frame("10.0.0.1", WEB, b"\xff" * 6, ROUTER))
     assert bench.reply("10.0.0.1", OTHER) == [frame(WEB, "10.0.0.1", ROUTER, OTHER)]
     assert bench.reply("10.0.0.1", ours) == bench.reply(PUBLIC, ours) == []
@@ -60,9 +63,17 @@ def test_without_a_next_hop_a_frame_keeps_its_mac_address_unless_that_is_the_cha
     [("10.0.0.1", "10.0.0.100", "10.0.0.21"), ("fd00::1", "fd00:1::2", "fd00:2::1")],
 )
 def test_backends_get_their_frames_while_they_are_resolved(client: str, vip: str, backend: str) -> None:
-    bench, ours = Bench(THERE), own_mac(ip_address(vip).packed)
+    bench, ours = Bench(ChainAddress(THERE, ip_address(vip).packed)), own_mac(ip_address(vip).packed)
     entering, leaving = (frame(client, dst, HOST, ours) for dst in (vip, backend))
     bench.plane.host_tables[EGRESS].learn(ip_address(backend).packed, OTHER)
     assert bench.through(THERE, entering, leaving) == [frame(client, backend, HOST, OTHER)]
     bench.plane.host_tables[EGRESS].forget(ip_address(backend).packed)
     assert bench.through(THERE, entering, leaving) == []
+
+
+def test_a_frame_for_the_address_of_a_later_chain_goes_on():
+    bench = Bench(ChainAddress(THERE, ip_address("10.0.0.100").packed))
+    own, later = (
+        frame("10.0.0.1", vip, HOST, own_mac(ip_address(vip).packed)) for vip in ("10.0.0.100", "10.0.0.101")
+    )
+    assert (bench.through(THERE, own), bench.through(THERE, later)) == ([], [later])
