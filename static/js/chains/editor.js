@@ -83,7 +83,9 @@ export class Editor {
     if (this.version === null || chain.version <= this.version || this.isSaving) return;
     if (!this.history.isDirty) {
       this.takeChain(chain);
-      say(`${chain.updated_by || "The portal"} saved version ${chain.version}; it is shown now.`);
+      const words = `${chain.updated_by || "The portal"} saved version ${chain.version}; it is shown now.`;
+      say(words);
+      if (!this.isOffering) this.showNotice("info", "updated", words);
       return;
     }
     const merge = make("button", { class: "button button-small", type: "button", onclick: () => this.mergeNow(chain) }, "Merge now");
@@ -268,6 +270,10 @@ export class Editor {
 
   tell(level, title, words, ...buttons) {
     reveal(find("#editor"));
+    this.showNotice(level, title, words, ...buttons);
+  }
+
+  showNotice(level, title, words, ...buttons) {
     find("#editor-notice").replaceChildren(make("div", { class: "notice", "data-level": level }, stateChip(level, title), make("span", null, words), ...buttons));
   }
 
@@ -307,8 +313,7 @@ export class Editor {
 
   takeMerged(current, merged) {
     this.version = current.version;
-    this.history.markSaved(draftOf(current));
-    this.history.push(merged, `merged with version ${current.version}`);
+    this.history.rebase(draftOf(current), merged);
     this.changed();
   }
 
@@ -328,5 +333,6 @@ export class Editor {
     if (!merged) return;
     this.takeMerged(chain, merged);
     this.clearNotice();
+    await this.save();
   }
 }

@@ -1,6 +1,7 @@
 // Two operators changed one chain: what is mine, what is theirs, what we both started from. Pure.
 
 import { draftOf, isSame } from "./model.js";
+import { mergedList } from "./row_merge.js";
 
 const CHAIN_FIELDS = [
   ["title", "Display name", (draft) => draft.title],
@@ -24,14 +25,13 @@ const CHAIN_FIELDS = [
 ];
 const NF_FIELDS = [
   ["type", "type"],
-  ["params", "parameters"],
   ["service", "service time"],
   ["pinned_server", "pinned server"],
   ["is_state_advisory", "state is advisory"],
   ["is_mptcp_aware", "MPTCP-aware"],
 ];
 
-/** A row of the merge view; choice is "mine", "theirs" or null where a person must choose. */
+/** A row of the merge view; choice is "mine", "theirs", "both" for the list in `both`, or null where a person must choose. */
 function rowOf(field, label, base, mine, theirs) {
   if (isSame(mine, theirs)) return null;
   const isMine = !isSame(base, mine);
@@ -50,13 +50,29 @@ function membershipRow(name, inBase, inMine, inTheirs) {
   return isChanged ? { ...row, choice: null, isConflict: true } : row;
 }
 
+const paramNames = (...nfs) => [...new Set(nfs.flatMap((nf) => Object.keys(nf.params)))];
+
+/** Parameters of two types of NF do not mix, so then they are chosen with the type. */
+function paramRows(name, inBase, inMine, inTheirs) {
+  if (inMine.type !== inTheirs.type) return [];
+  return paramNames(inMine, inTheirs).map((param) => {
+    const values = [inBase, inMine, inTheirs].map((nf) => nf?.params[param] ?? null);
+    const row = rowOf(`nf:${name}.params.${param}`, `${name}: ${param}`, ...values);
+    const both = row?.isConflict ? mergedList(...values) : null;
+    return row && { ...row, isParam: true, ...(both && { both, choice: "both", isConflict: false }) };
+  });
+}
+
 function nfRows(base, mine, theirs) {
   const names = [...new Set([...namesOf(mine), ...namesOf(theirs), ...namesOf(base)])];
   return names.flatMap((name) => {
     const [inBase, inMine, inTheirs] = [base, mine, theirs].map((draft) => nfNamed(draft, name));
     if (!inMine !== !inTheirs) return [membershipRow(name, inBase, inMine, inTheirs)];
     if (!inMine) return [];
-    return NF_FIELDS.map(([field, words]) => rowOf(`nf:${name}.${field}`, `${name}: ${words}`, inBase?.[field] ?? null, inMine[field], inTheirs[field]));
+    const isRetyped = inMine.type !== inTheirs.type;
+    const shown = (nf, field) => (nf && isRetyped && field === "type" ? { type: nf.type, params: nf.params } : (nf?.[field] ?? null));
+    const rows = NF_FIELDS.map(([field, words]) => rowOf(`nf:${name}.${field}`, `${name}: ${words}`, shown(inBase, field), shown(inMine, field), shown(inTheirs, field)));
+    return [...rows, ...paramRows(name, inBase, inMine, inTheirs)];
   });
 }
 
@@ -86,6 +102,16 @@ function wovenOrder(lead, other) {
   return names;
 }
 
+function mergedParams(rows, inMine, inTheirs) {
+  const chosen = (field) => rows.find((row) => row.field === `nf:${inMine.name}.${field}`);
+  if (inMine.type !== inTheirs.type) return (chosen("type").choice === "mine" ? inMine : inTheirs).params;
+  const values = paramNames(inTheirs, inMine).map((param) => {
+    const row = chosen(`params.${param}`);
+    return [param, row ? (row[row.choice] ?? undefined) : inTheirs.params[param]];
+  });
+  return Object.fromEntries(values.filter(([, value]) => value !== undefined));
+}
+
 /** The merged draft, once every row is decided. Its name is theirs: a chain's name never changes. */
 export function mergedOf(rows, mine, theirs) {
   const choices = new Map(rows.map((row) => [row.field, row.choice]));
@@ -104,7 +130,7 @@ export function mergedOf(rows, mine, theirs) {
     if (!isIn) return [];
     if (!inMine || !inTheirs) return [inMine ?? inTheirs];
     const fields = NF_FIELDS.map(([field]) => [field, choices.get(`nf:${name}.${field}`) === "mine" ? inMine[field] : inTheirs[field]]);
-    return [{ ...inTheirs, ...Object.fromEntries(fields) }];
+    return [{ ...inTheirs, ...Object.fromEntries(fields), params: mergedParams(rows, inMine, inTheirs) }];
   });
   return merged;
 }

@@ -220,6 +220,12 @@ export class EditHistory {
     return true;
   }
 
+  /** Continue from another user's version. Earlier drafts lack their changes, so undo no longer reaches those. */
+  rebase(theirs, merged) {
+    this.reset(theirs);
+    this.push(merged, "your merged changes");
+  }
+
   /** The given version is what the portal now has; what was edited since stays, and can be undone. */
   markSaved(draft) {
     this.saved = draft;

@@ -5,6 +5,7 @@ import { ProblemError } from "../rest.js";
 import { chainCreate, chainGet, chainSave } from "./api.js";
 import { isDecided, mergeRows, mergedOf } from "./merge.js";
 import { bodyOf, draftOf } from "./model.js";
+import { listChangeWords } from "./row_merge.js";
 
 function valueWords(value) {
   if (value === null || value === undefined || value === "") return "–";
@@ -14,13 +15,23 @@ function valueWords(value) {
   return typeof value === "object" ? JSON.stringify(value, null, 1) : String(value);
 }
 
+/** The words of the original, mine and theirs. Of a parameter's list, only what has changed. */
+function cellWords({ isParam, base, mine, theirs }) {
+  const lists = [base, mine, theirs].map((value) => value ?? []);
+  if (!isParam || !lists.every(Array.isArray)) return [base, mine, theirs].map(valueWords);
+  return [`rows: ${lists[0].length}`, listChangeWords(lists[0], lists[1]), listChangeWords(lists[0], lists[2])];
+}
+
 function mergeRow(row, index, changed) {
-  const choice = (side, words) => make("td", { "data-side": side }, make("label", { class: "merge-choice" },
+  const choice = (side, words) => make("label", { class: "merge-choice" },
     make("input", { type: "radio", name: `merge-${index}`, value: side, checked: row.choice === side, onchange: () => { row.choice = side; changed(); } }),
-    make("span", { class: "visually-hidden" }, `${row.label}: ${side}: `), make("span", { class: "merge-value" }, words)));
+    make("span", { class: "visually-hidden" }, `${row.label}: ${side}: `), make("span", { class: "merge-value" }, words));
+  const [base, mine, theirs] = cellWords(row);
+  const origin = row.isConflict ? make("span", { class: "small field-error" }, "✕ conflict") : make("span", { class: "small soft" }, row.choice === "mine" ? "your change" : "their change");
   return make("tr", { "data-field": row.field, "data-conflict": String(row.isConflict) },
-    make("th", { scope: "row" }, row.label, row.isConflict ? make("span", { class: "small field-error" }, "✕ conflict") : make("span", { class: "small soft" }, row.choice === "mine" ? "your change" : "their change")),
-    make("td", { class: "soft" }, make("span", { class: "merge-value" }, valueWords(row.base))), choice("mine", valueWords(row.mine)), choice("theirs", valueWords(row.theirs)));
+    make("th", { scope: "row" }, row.label, row.both ? choice("both", "Keep both changes") : origin),
+    make("td", { class: "soft" }, make("span", { class: "merge-value" }, base)),
+    make("td", { "data-side": "mine" }, choice("mine", mine)), make("td", { "data-side": "theirs" }, choice("theirs", theirs)));
 }
 
 /** Ask which of two changes to keep, row by row; resolves to the merged draft, or null when the dialog was closed. */

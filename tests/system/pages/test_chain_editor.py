@@ -211,8 +211,33 @@ def test_two_operators_get_the_merge_view(
         drawn(admin_page, "vpn", "monitor", "firewall")
         expect(other.page.get_by_label("Rate, packets/s")).to_have_value("333")
         expect(other.page.get_by_label("p99 latency target, ms")).to_have_value("5")
+        expect(other.page.locator("#editor-notice")).to_contain_text("saved version 3")
     admin_page.keyboard.press("Control+z")
-    drawn(admin_page, "vpn", "monitor")
+    expect(admin_page.get_by_label("p99 latency target, ms")).to_have_value("7")
+    drawn(admin_page, "vpn", "monitor", "firewall")
+    expect(admin_page.locator("#undo")).to_be_disabled()
+
+
+def test_merge_now_saves_the_rules_of_both(
+    watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
+) -> None:
+    def firewall(*rules):
+        return [{"name": "wall", "type": "firewall", "params": {"rules": list(rules)}}]
+
+    name, theirs = chain("both-add", nfs=firewall()), {"action": "deny", "proto": "tcp"}
+    watched.open(f"/chains/{name}/")
+    admin_page.get_by_role("button", name="Add rule").click()
+    admin_page.locator("#nf-params").get_by_label("Action", exact=True).select_option("allow")
+    body = chain_body(name, []) | {"nfs": firewall(theirs)}
+    call(admin_page, "PUT", f"chains/{name}/", body, {"If-Match": '"1"'})
+    admin_page.get_by_role("button", name="Merge now").click()
+    dialog = admin_page.get_by_role("dialog", name="Resolve edit conflict")
+    expect(dialog).to_contain_text("+ action allow")
+    expect(dialog.get_by_role("radio", name="Keep both changes")).to_be_checked()
+    dialog.get_by_role("button", name="Save the merged chain").click()
+    expect(admin_page.locator("#save-state")).to_have_text("saved, version 3")
+    rules = call(admin_page, "GET", f"chains/{name}/")["nfs"][0]["params"]["rules"]
+    assert rules == [theirs, {"action": "allow"}]
 
 
 def test_a_refused_merge_loses_nothing(

@@ -196,7 +196,7 @@ def test_merge_asks_where_both_changed_the_same(
         MERGE,
         [draft("a"), draft("a", rate=20, a={"k": 1}), draft("a", rate=30, a={"k": 2}), choice],
     )
-    assert out["first"] == [["rate_pps", None], ["nf:a.params", None]]
+    assert out["first"] == [["rate_pps", None], ["nf:a.params.k", None]]
     assert out["rate"] == rate
     assert out["params"] == [params]
 
@@ -218,6 +218,63 @@ def test_merge_takes_out_what_only_one_of_us_touched(page: Page) -> None:
     out = run(page, MERGE, [draft("a", "b"), draft("a"), draft("a", "b", rate=7), "theirs"])
     assert out["first"] == [["rate_pps", "theirs"], ["nf:b", "mine"]]
     assert out["names"] == ["a"]
+
+
+@pytest.mark.parametrize(
+    ("mine", "theirs", "merged"),
+    [
+        ("abm", "abt", "abtm"),
+        ("mab", "Ab", "mAb"),
+        ("amb", "Ab", "Amb"),
+        ("b", "abt", "bt"),
+        ("aB", "Ab", "AB"),
+        ("abx", "xab", "xab"),
+        ("Ab", "Xb", None),
+        ("Ab", "b", None),
+        ("ba", "abt", None),
+    ],
+)
+def test_a_list_is_merged_row_by_row(page: Page, mine: str, theirs: str, merged: str | None) -> None:
+    drafts = [draft("a", a={"rules": list(rows)}) for rows in ("ab", mine, theirs)]
+    out = run(page, MERGE, [*drafts, "mine"])
+    assert out["first"] == [["nf:a.params.rules", merged and "both"]]
+    assert out["params"] == [{"rules": list(merged or mine)}]
+
+
+def test_no_saved_rule_vanishes_when_two_users_edit_undo_and_save(page: Page) -> None:
+    """Each only adds rules, and can undo that. So nobody may remove a saved rule of the other."""
+    script = """
+    let seed = arg;
+    const random = (limit) => { seed = (seed * 48271) % 2147483647; return seed % limit; };
+    const rulesOf = (draft) => draft.nfs[0].params.rules;
+    let stored = model.draftOf({ name: "x", nfs: [{ name: "a", type: "a", params: { rules: [] } }] });
+    const users = ["ann", "bob"].map((name) => ({ name, history: new model.EditHistory(stored) }));
+    let mergeCount = 0;
+    for (let step = 0; step < 300; step += 1) {
+      const { name, history } = users[random(2)];
+      const action = random(6);
+      if (action < 2) {
+        const rules = [...rulesOf(history.present)];
+        rules.splice(random(rules.length + 1), 0, `${name} ${step}`);
+        history.push(model.changeNf(history.present, 0, { params: { rules } }), "edit");
+      } else if (action === 2) history.undo();
+      else if (action === 3) history.redo();
+      else if (history.isDirty) {
+        if (!model.isSame(history.saved, stored)) {
+          const rows = merge.mergeRows(history.saved, history.present, stored);
+          if (!merge.isDecided(rows)) return `a conflict at step ${step}`;
+          history.rebase(stored, merge.mergedOf(rows, history.present, stored));
+          mergeCount += 1;
+        }
+        const lost = rulesOf(stored).find((rule) => !rule.startsWith(name) && !rulesOf(history.present).includes(rule));
+        if (lost) return `${name} removed ${lost} at step ${step}`;
+        stored = history.present;
+        history.markSaved(stored);
+      }
+    }
+    return mergeCount > 10;
+    """
+    assert {run(page, script, seed) for seed in range(1, 21)} == {True}
 
 
 def test_nothing_to_merge(page: Page) -> None:
