@@ -132,6 +132,10 @@ class BulkForm(ChangeForm):
             applied.records.append(
                 ChangeRecord(section=edit.section, key=key, action="update", before=before, after=values)
             )
+        if skipped := sorted(name for pk, name in self._sites.items() if pk not in by_site):
+            applied.warnings.append(
+                f"Nothing changes at {names_line(skipped)}: no {self._section.noun} there needs these values."
+            )
         if len(groups) > MAX_TRIED:
             applied.warnings.append(
                 f"The first {MAX_TRIED} sites were checked. The others are checked in their stage."
@@ -173,7 +177,8 @@ class BulkForm(ChangeForm):
             if self._named in ("", key_of(section, implied)[-1]) and (
                 values := self._values(defaults | implied)
             ):
-                found[site].append(Edit(section.name, None, implied | values))
+                key = {name: implied[name] for name in section.key}
+                found[site].append(Edit(section.name, None, key | values))
         online = set(
             Site.objects.filter(pk__in=found, devices__status=DeviceStatus.ONLINE).values_list(
                 "pk", flat=True

@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from django.db.models import F
 
+from apps.wan.models.lan import LanNetwork, LanSettings
 from nfvportal.common import wire
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.config.changes import bulk, rollout
@@ -82,6 +83,19 @@ def test_a_shared_policy_is_staged_as_a_copy_despite_an_earlier_alarm(admin, pol
     assert policy.users.count() == 2
 
 
+@pytest.mark.slow
+def test_only_the_chosen_value_is_stored_and_skipped_sites_are_named(admin, monkeypatch):
+    branch_add(admin, "depot", 12)
+    LanNetwork.objects.filter(gateway__name="depot-gw").delete()
+    Site.objects.create(name="empty")
+    page = FormPage(admin, "/sites/change/?what=wan.lan_settings:dns&sites=depot&sites=empty")
+    page = page.send(domain="corp", domain_mode="set")
+    assert "Nothing changes at empty" in page.text
+    roll_out(page, monkeypatch)
+    stored = LanSettings.objects.get(gateway__name="depot-gw")
+    assert (stored.domain, stored.counts_usage) == ("corp", True)
+
+
 @pytest.mark.parametrize(
     ("repeats", "first", "expected"),
     [
@@ -107,7 +121,7 @@ def test_a_window_covers_the_sites_of_its_tag(db):
         }
     )
     (window,) = Silence.objects.during(at := datetime(2030, 5, 5, tzinfo=UTC), at)
-    assert [window.covers(Alarm(kind="wan.lan_fault", site_id=site.pk)) for site in Site.objects.all()] == [
+    assert [window.covers("wan.lan_fault", [site.pk]) for site in Site.objects.all()] == [
         True,
         False,
     ]
