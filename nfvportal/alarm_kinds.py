@@ -104,6 +104,16 @@ ALARMS = {
         description="A stored maintenance window suppresses nothing, usually because the server does not know "
         "its time zone. Correct or delete it.",
     ),
+    "lists.not_updated": AlarmKind(
+        "Block list not updated",
+        "warning",
+        0,
+        0,
+        "/lists/",
+        flaps=0,
+        description="A list could not be read, was empty, or lost more than half of its entries. Its previous version "
+        "stays in force. The alarm closes with the next successful update.",
+    ),
     "netbox.import_failed": AlarmKind(
         "NetBox import failed",
         "warning",

@@ -53,7 +53,8 @@ EXPLAIN_PACKET = Query(
     input={
         "site": Field("string", "The site's name."),
         "source": Field("address", "Source address."),
-        "destination": Field("address", "Destination address."),
+        "destination": Field("address", "Destination address. Default: that of the name.", is_optional=True),
+        "name": Field("string", "The name that the host asks for, such as a website's.", is_optional=True),
         "protocol": Field("string", "A TCP SYN, a UDP datagram or an ICMP echo request.", choices=PROTOCOLS),
         "destination_port": Field(
             "integer", "Required for TCP and UDP.", is_optional=True, minimum=1, maximum=65535
@@ -139,6 +140,12 @@ TASKS = (
         "backup back up restore import file YAML",
         UserRole.ADMIN,
     ),
+    Task(
+        "Add a block list",
+        "/lists/",
+        "subscribe upload hosts AdBlock threat feed country geo IP",
+        UserRole.ADMIN,
+    ),
     Task("Import from NetBox", "/config/netbox/", "sync inventory sites devices", UserRole.ADMIN),
 )
 
@@ -185,6 +192,7 @@ MANIFEST = AppManifest(
     },
     config_groups={
         "Inventory": ["sites", "devices", "interfaces", "links"],
+        "Firewall and security": ["block_lists"],
         "Alarms and automation": ["maintenance_windows", "automation_rules"],
     },
     config_sections={
@@ -192,6 +200,7 @@ MANIFEST = AppManifest(
         "devices": "nfvportal.portal.config.inventory_sections:Devices",
         "interfaces": "nfvportal.portal.config.inventory_sections:Interfaces",
         "links": "nfvportal.portal.config.inventory_sections:Links",
+        "block_lists": "nfvportal.portal.lists.section:BlockLists",
         "recipients": "nfvportal.portal.config.notification_sections:Recipients",
         "maintenance_windows": "nfvportal.portal.config.notification_sections:MaintenanceWindows",
         "netbox_sources": "nfvportal.portal.config.netbox.section:Sources",
@@ -203,6 +212,7 @@ MANIFEST = AppManifest(
             ["accounts.ApiToken", "mfa.Authenticator", "socialaccount.SocialAccount"],
             "credentials belong to their user",
         ),
+        "lists.ListVersion": "its entries are read from the list's source",
         "auth.Group": "the three roles are built in, and the portal's own permissions do not use other groups",
     },
     events={
@@ -329,6 +339,13 @@ MANIFEST = AppManifest(
             when="nfvportal.portal.config.netbox.tasks:sweep_work",
         ),
         Periodic(
+            "lists.sweep",
+            30,
+            "control",
+            "update the block lists that are due",
+            when="nfvportal.portal.lists.tasks:sweep_work",
+        ),
+        Periodic(
             "lab.demo",
             2,
             "control",
@@ -362,6 +379,9 @@ MANIFEST = AppManifest(
         ),
         "netbox.import": JobKind(
             "nfvportal.portal.config.netbox.imports:import_job", "NetBox import", minimum=UserRole.ADMIN
+        ),
+        "lists.update": JobKind(
+            "nfvportal.portal.lists.updates:update_run", "Update block list", UserRole.ADMIN, about="list"
         ),
         "inventory.update_agents": JobKind(
             "nfvportal.portal.fleet.update_job:run", "Agent update", minimum=UserRole.ADMIN
@@ -404,6 +424,7 @@ MANIFEST = AppManifest(
                 "inventory.Device",
                 "inventory.Interface",
                 "inventory.Link",
+                "lists.BlockList",
                 "netbox.Source",
                 "automation.Rule",
                 "notices.Recipient",
@@ -418,7 +439,8 @@ MANIFEST = AppManifest(
             "users create and delete the rows",
         ),
         **dict.fromkeys(
-            ["inventory.DesiredState", "contenttypes.ContentType"], "one row per object, deleted with it"
+            ["inventory.DesiredState", "lists.ListUpload", "contenttypes.ContentType"],
+            "one row per object, deleted with it",
         ),
         "accounts.LoginAttempt": "each new attempt deletes the old ones",
         "admin.LogEntry": "grows only with users' actions in the admin",
@@ -430,6 +452,7 @@ MANIFEST = AppManifest(
         "inventory.DeviceMark": "deleted when the device has been computed",
         "inventory.QueuedSummary": "deleted when stored; a full table takes no more",
         "inventory.SeedRecord": "one row per object of the lab's topologies",
+        "lists.ListVersion": "the newest three of each list, and the current one",
         "servers.Backup": "rotated with the files",
         "servers.KeyFingerprint": "one row per key",
         "servers.Server": "one row per server",
@@ -463,10 +486,15 @@ MANIFEST = AppManifest(
         "LIVE_CONNECTIONS_PER_USER": Setting(
             200, "how many live streams, one per open page, a user may have to each web process"
         ),
+        "LOCATION_DATABASE": Setting(
+            "/var/lib/location/database.db", "the database of the program `location`, for lists of countries"
+        ),
+        "MAX_LIST_BYTES": Setting(100_000_000, "maximum size of a block list's file, in bytes"),
         "REQUIRE_SECOND_FACTOR": Setting(
             False, "whether every account that has a password must use two-factor authentication"
         ),
     },
+    uploads={"/api/v1/block-list-versions/": "MAX_LIST_BYTES"},
     benchmarks={
         "lab": Benchmark("tests.benchmarks.lab", "Accuracy of the lab's link emulation"),
         "demo": Benchmark("tests.benchmarks.demo", "Start-up time and idle CPU of the demo"),

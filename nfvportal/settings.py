@@ -112,6 +112,7 @@ INSTALLED_APPS = [
     "nfvportal.portal.config.changes",
     "nfvportal.portal.config.netbox",
     "nfvportal.portal.automation",
+    "nfvportal.portal.lists",
     "nfvportal.server.lab",
     "nfvportal.portal.demo",
     "nfvportal.portal.overview",
@@ -190,6 +191,10 @@ CACHES = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", 
 
 CELERY_BROKER_URL = VALKEY_URL.replace("unix://", "redis+socket://", 1)
 
+AUTHENTICATION_BACKENDS = [
+    "django.contrib.auth.backends.ModelBackend",
+    "nfvportal.portal.accounts.admin_rights.RoleRights",
+]
 AUTH_PASSWORD_VALIDATORS = [
     {"NAME": "django.contrib.auth.password_validation.UserAttributeSimilarityValidator"},
     {"NAME": "django.contrib.auth.password_validation.MinimumLengthValidator", "OPTIONS": {"min_length": 10}},

@@ -14,6 +14,7 @@ from nfvportal.portal.web.rest.problems import not_found
 api_v1: list[URLPattern | URLResolver] = [
     path("", include("nfvportal.portal.accounts.api.urls")),
     path("alarms/", include("nfvportal.portal.alarms.api.urls")),
+    path("", include("nfvportal.portal.lists.api.urls")),
     path("audit/", include("nfvportal.portal.audit.api.urls")),
     path("automation/", include("nfvportal.portal.automation.api.urls")),
     path("config/", include("nfvportal.portal.config.api.urls")),
@@ -49,6 +50,7 @@ urlpatterns = [
     path("join/agent.zip.sig", agent_signature_file),
     path("join/<str:code>", join_script),
     path("jobs/", include("nfvportal.portal.jobs.urls")),
+    path("lists/", include("nfvportal.portal.lists.urls")),
     path("manual/", include("nfvportal.portal.web.manual.urls")),
     *(path(f"{app.name}/", include(app.pages)) for app in registry().apps.values() if app.pages),
     path("admin/login/", admin_login),

@@ -13,13 +13,16 @@ from django.urls import reverse
 
 from apps.chains.engine.chain import NfInstance
 from apps.chains.engine.fields import FIVE_TUPLE, Field
+from apps.chains.engine.nfs.connections import DNS_PORT
 from apps.chains.engine.nfs.firewall import Firewall
 from apps.chains.engine.nfs.network_function import NetworkFunction
 from apps.chains.engine.nfs.registry import make_nf
+from apps.chains.engine.nfs.url_filter import UrlFilter
 from apps.chains.engine.packets import packet as frames
 from apps.chains.engine.plane.layers import Layer, layers_of
 from apps.chains.engine.plane.return_path import direction_of, functions_back
 from apps.chains.formats.device_spec import RULES_MAX, RuleSpec
+from apps.chains.formats.websites import URL_FILTER
 from apps.chains.mapping import planned_chain, with_plain_params
 from apps.chains.models import AttachmentPoint, Chain, Deployment, NfType
 from apps.chains.selectors.first_packets import HEADER_ONLY, frame_of
@@ -27,9 +30,11 @@ from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.common.checks import list_of, object_of, text_of, whole_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import read_record
+from nfvportal.common.name_lists import LISTS_MAX
 from nfvportal.datapath.linux.trace_records import Packet
 from nfvportal.plugins import Explanation, Inspection, Step
 from nfvportal.portal.inventory.models import Interface
+from nfvportal.portal.lists.selectors import StoredNames
 
 Facts = Mapping[str, Any]
 
@@ -41,10 +46,13 @@ def inspection(known: Explanation, packet: Packet, *, is_leaving: bool) -> Inspe
     lan, wan, trace = text_of("lan", facts.get("lan"), 15), text_of("wan", facts.get("wan"), 15), known.trace
     if facts.get("is_routed"):
         lans = [lan, *list_of("other_lans", facts.get("other_lans", []), 0, RULES_MAX)]
+        is_query = packet.destination_port == DNS_PORT and packet.interface in facts.get("resolver_lans", ())
         is_diverted = (
             trace.interface in lans and not trace.is_from_device
             if is_leaving
-            else packet.interface in lans and not trace.is_to_device and trace.verdict != "unknown"
+            else packet.interface in lans
+            and (is_query or not trace.is_to_device)
+            and trace.verdict != "unknown"
         )
         return _classify(known, facts, packet, is_to_lan=is_leaving) if is_diverted else None
     # A transparent classifier joins two interfaces of its own. The device's other roles route between the others.
@@ -163,6 +171,8 @@ def _run_chain(
         if implementation in HEADER_ONLY:
             function = functions.setdefault((number, nf.name), make_nf(implementation, nf.params))
             found = _run_nf(nf, function, packet, is_reply=is_reply, shows_rule=not known.is_restricted)
+        elif implementation == URL_FILTER and known.name and packet.protocol == "tcp" and not is_return:
+            found = _filter_website(nf, packet, known)
         else:
             found = _estimate(nf, packet)
         yield replace(found, steps=[replace(step, url=url) for step in found.steps])
@@ -184,6 +194,19 @@ def _run_nf(
         if (address := getattr(after, end)) != getattr(packet, end):
             steps.append(Step("translation", "nat", address, f"The {end} becomes {address}, by {nf.name}."))
     return Inspection(steps, after)
+
+
+def _filter_website(nf: NfInstance, packet: Packet, known: Explanation) -> Inspection:
+    function, key, version = UrlFilter({}), frame_of(packet).flow_key(), ip_address(packet.source).version
+    names = list_of("lists", nf.params.get("lists", []), 0, LISTS_MAX)
+    function.use_policy(nf.params, {name: StoredNames(name) for name in names})
+    policy = function.policy
+    if blocked := policy.applies_to(version, key) and policy.verdict(version, key, known.name):
+        why = "" if known.is_restricted else f": {blocked.reason}"
+        step = Step("inspection", "function", nf.name, f"{_title(nf)} blocks {known.name}{why}.", "drop")
+    else:
+        step = Step("inspection", "function", nf.name, f"{_title(nf)} does not block {known.name}.")
+    return Inspection([step], packet)
 
 
 def _estimate(nf: NfInstance, packet: Packet) -> Inspection:

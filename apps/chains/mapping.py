@@ -30,7 +30,7 @@ from apps.chains.models import Appliance, Chain, ChainRevision, Deployment, NfTy
 from nfvportal.common.inputs.records import read_record
 from nfvportal.portal.accounts.sealing import with_open_secrets, without_secrets
 from nfvportal.portal.inventory.models import Device, Link
-from nfvportal.portal.inventory.site_networks import network_prefixes
+from nfvportal.portal.inventory.site_networks import network_prefixes, resolver_addresses
 
 FABRIC: Final = "fabric"
 # What a server offers when its agent does not say.
@@ -155,19 +155,26 @@ def named_networks(chain: EngineChain, types: Mapping[str, str]) -> set[str]:
 def with_plain_params(chain: EngineChain, plan: Plan, types: Mapping[str, str]) -> EngineChain:
     """Return a plan's chain with the parameters that its NFs get: with today's prefixes in place of names."""
     networks = networks_at(plan) if named_networks(chain, types) else {}
-    nfs = (
-        replace(nf, params=resolved_params(types.get(nf.type, ""), nf.params, networks)) for nf in chain.nfs
-    )
+    classifier = _classifier_at(plan) if any(types.get(nf.type) == "firewall" for nf in chain.nfs) else None
+    resolvers = resolver_addresses(classifier) if classifier else []
+    nfs = []
+    for nf in chain.nfs:
+        added = {"resolvers": resolvers} if resolvers and types.get(nf.type) == "firewall" else {}
+        nfs.append(replace(nf, params=resolved_params(types.get(nf.type, ""), nf.params, networks) | added))
     return replace(chain, nfs=tuple(nfs))
 
 
 def networks_at(plan: Plan) -> dict[str, list[str]]:
-    """Return the networks at a plan's attachment point. An installed plan knows its device also after a rename."""
+    """Return the networks at a plan's attachment point."""
+    return network_prefixes(device) if (device := _classifier_at(plan)) else {}
+
+
+def _classifier_at(plan: Plan) -> Device | None:
+    """An installed plan knows its device also after a rename."""
     ids = Deployment.objects.filter(plan=plan, is_installed=True).values_list("device_ids", flat=True).first()
-    device = Device.objects.filter(
+    return Device.objects.filter(
         **{"pk": ids[CLASSIFIER]} if ids else {"name": plan.content.get("attachment", "")}
     ).first()
-    return network_prefixes(device) if device else {}
 
 
 def planned_root(plan: Plan) -> Node:

@@ -5,7 +5,6 @@ from functools import cached_property
 from typing import Any
 
 from apps.chains.models import Chain, NfType, RuleSet, SignatureOverride
-from nfvportal.common.errors import InvalidInputError
 
 
 def has_rule_parameters(nf_type: NfType) -> bool:
@@ -17,25 +16,20 @@ class RuleParameters:
     """Reads each table at most once."""
 
     def of(self, chain: Chain, implementation: str, params: Mapping[str, Any]) -> dict[str, Any]:
-        """Return an NF's parameters as its server gets them.
-
-        Raises:
-            InvalidInputError: a rule set has no rules.
-        """
+        """Return an NF's parameters as its server gets them, without the rule sets that have no rules yet."""
         if implementation not in self._implementations:
             return dict(params)
         actions = dict(params.get("signature_actions", {}))
         for scope in ("*", chain.definition.get("copy_of"), chain.name):
             actions |= {str(one.sid): one.action for one in self._overrides if one.chain == scope}
-        references = [self._reference(name, chain) for name in params.get("rule_sets", ())]
+        references = [each for name in params.get("rule_sets", ()) if (each := self._reference(name, chain))]
         added = {"signature_actions": actions, "rule_sets": references}
-        return {**params, **{name: value for name, value in added.items() if value}}
+        return {**params, **{name: value for name, value in added.items() if value or name in params}}
 
     def _reference(self, name: str, chain: Chain) -> str:
         current, candidate, chains = self._versions.get(name, (None, None, []))
-        if not (version := candidate if candidate and chain.pk in chains else current):
-            raise InvalidInputError("", f"the rule set {name} has no rules")
-        return f"{name}@{version}"
+        version = candidate if candidate and chain.pk in chains else current
+        return f"{name}@{version}" if version else ""
 
     @cached_property
     def _implementations(self) -> set[str]:

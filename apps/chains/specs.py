@@ -49,6 +49,7 @@ from apps.chains.formats.device_spec import (
 )
 from apps.chains.formats.path_layout import Layout, layout_of
 from apps.chains.formats.plan_json import profile_to_json
+from apps.chains.formats.websites import URL_FILTER
 from apps.chains.home_networks import HomeNetworks
 from apps.chains.mapping import FABRIC as FABRIC
 from apps.chains.mapping import (
@@ -60,6 +61,7 @@ from apps.chains.mapping import (
     with_plain_params,
 )
 from apps.chains.models import AttachmentMode, AttachmentPoint, Chain, Deployment, NfType, Plan, ServerReport
+from apps.chains.resolver_traffic import resolver_ingress
 from apps.chains.rule_specs import RuleParameters
 from apps.chains.split_specs import pool_params, split_spec
 from apps.chains.store_specs import store_views
@@ -68,6 +70,7 @@ from nfvportal.portal.demo.demo import is_demo, is_traffic_heavy
 from nfvportal.portal.inventory.models import Device, Interface
 from nfvportal.portal.inventory.selectors import links_of
 from nfvportal.portal.inventory.standby import active_ids
+from nfvportal.portal.lists.selectors import current_digests
 
 CLASSIFIER_ROLE: Final = "chains.classifier"
 SERVER_ROLE: Final = "chains.server"
@@ -159,7 +162,8 @@ def classifier_spec(device: Device) -> dict[str, Any]:
     fabric = _fabric(rows)
     active = [row for row in rows if row.deployment.is_active]
     live = {row.chain: row.deployment.plan for row in active}
-    rules, return_rules = rule_specs(live, dict(NfType.objects.values_list("slug", "implementation")))
+    types = dict(NfType.objects.values_list("slug", "implementation"))
+    rules, return_rules = rule_specs(live, types)
     point = attachment_of(principal)
     addresses = tuple(one for row in active for one in addresses_of(row.path, row.nfs))
     traced = next((row.chain for row in active if row.chain.trace_nonce), None)
@@ -178,6 +182,7 @@ def classifier_spec(device: Device) -> dict[str, Any]:
         ),
         active={row.path: row.deployment.epoch for row in active},
         addresses=addresses,
+        resolver_ingress=resolver_ingress(point, live, types),
         has_standby=mode_of(point) == AttachmentMode.ROUTED
         and Device.objects.filter(standby_for=principal).exists(),
         trace=Trace(traced.path or 0, traced.trace_nonce) if traced else None,
@@ -274,6 +279,14 @@ def server_spec(device: Device) -> dict[str, Any]:
         nfs=tuple(processes[key] for key in sorted(processes)),
         views=_views(
             device.principal(SERVER_ROLE), [write_record(nf) for nf in processes.values() if nf.is_plugin]
+        ),
+        lists=current_digests(
+            {
+                name
+                for nf in processes.values()
+                if nf.type == URL_FILTER
+                for name in nf.params.get("lists", ())
+            }
         ),
         has_trials=(not is_demo() and SERVER_ROLE not in device.inherited_roles)
         or device.name == DEMO_TRIAL_SERVER,

@@ -3,7 +3,19 @@
 from django.urls import path
 
 from apps.chains import rule_set_views
-from apps.chains.views import catalogue, chain, demo, devices, index, placement, plan, rollout, security_tasks
+from apps.chains.views import (
+    catalogue,
+    chain,
+    demo,
+    devices,
+    function_tasks,
+    index,
+    placement,
+    plan,
+    rollout,
+    security_tasks,
+    website_tasks,
+)
 
 urlpatterns = [
     path("", index.index, name="chains"),
@@ -11,10 +23,22 @@ urlpatterns = [
     path("catalogue/", catalogue.catalogue, name="chain-catalogue"),
     path("placement/", placement.placement, name="chain-placement"),
     # Two segments, so that these hide no chain's page.
-    path("tasks/unblock-websites/", security_tasks.unblock_websites, name="chain-unblock-websites"),
-    path("tasks/block-websites/", security_tasks.block_websites, name="chain-block-websites"),
+    path("tasks/unblock-websites/", website_tasks.unblock_websites, name="chain-unblock-websites"),
+    path("tasks/block-websites/", website_tasks.block_websites, name="chain-block-websites"),
     path(
         "tasks/intrusion-prevention/", security_tasks.intrusion_prevention, name="chain-intrusion-prevention"
+    ),
+    path(
+        "tasks/change/<slug:name>/<slug:nf>/",
+        function_tasks.function_task,
+        {"turns_off": False},
+        name="chain-function-change",
+    ),
+    path(
+        "tasks/turn-off/<slug:name>/<slug:nf>/",
+        function_tasks.function_task,
+        {"turns_off": True},
+        name="chain-function-off",
     ),
     path("fabric/devices/", devices.devices, name="chain-devices"),
     path("appliances/all/", devices.appliances, name="chain-appliances"),

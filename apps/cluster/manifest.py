@@ -55,6 +55,7 @@ MANIFEST = AppManifest(
     tile="apps.cluster.overview:tile",
     explain_roles=["cluster.switch"],
     explain_steps="apps.cluster.explain:steps",
+    alarm_sites="apps.cluster.overview:alarm_sites",
     site_sections=["apps.cluster.overview:site_clusters"],
     site_removal=["apps.cluster.services.site_removal:removal_steps"],
     search={"Clusters": "apps.cluster.overview:search_clusters"},

@@ -1,7 +1,8 @@
 """What ``cluster`` shows on the overview, on site pages and in the search."""
 
+import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final, cast
 
 from django.contrib.auth.models import User
@@ -77,6 +78,18 @@ def site_clusters(site: Site, user: User) -> SiteSection:
     ]
     columns = ("Cluster", "State", "Leader", "Members at this site")
     return SiteSection("Clusters", columns, cells, len(found), reverse("cluster"))
+
+
+def alarm_sites(things: Collection[str]) -> Iterator[tuple[str, int]]:
+    """Yield the sites at which clusters have a member, or an endpoint that has never answered."""
+    ids = [int(found[1]) for each in things if (found := re.fullmatch("cluster:([0-9]+)", each))]
+    rows = Interface.objects.values_list("device__site", "addresses")
+    for cluster in Cluster.objects.filter(pk__in=ids).prefetch_related("members"):
+        hosts = {host_of(url) for url in cluster.endpoints}
+        hosts.update(each for one in cluster.members.all() for each in (one.address, host_of(one.url)))
+        for site_id, addresses in rows:
+            if any(address.split("/")[0] in hosts for address in addresses):
+                yield f"cluster:{cluster.pk}", site_id
 
 
 def search_clusters(user: User, text: str, limit: int) -> list[SearchHit]:

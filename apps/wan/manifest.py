@@ -78,6 +78,9 @@ MANIFEST = AppManifest(
     explain_steps="apps.wan.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
     site_parts=SITE_PARTS,
+    explain_name="apps.wan.explain_names:resolution",
+    resolver_addresses="apps.wan.selectors.ownership:resolver_addresses",
+    list_uses="apps.wan.selectors.ownership:list_uses",
     site_drops="apps.wan.selectors.firewall:site_drops",
     host_names="apps.wan.selectors.firewall:host_names",
     records_hosts="apps.wan.selectors.firewall:records_hosts",
@@ -114,12 +117,13 @@ MANIFEST = AppManifest(
                 "conntrackd": "conntrackd",
                 "openssl": "openssl",
                 "dnsmasq": "dnsmasq-base",
+                "unbound": "unbound",
                 "ping": "iputils-ping",
             },
             description="SD-WAN gateway: builds tunnels, probes links, routes virtual subnets and fails over.",
             requires="`wireguard-tools` for Internet links, and `wireguard-go` if the kernel has no WireGuard. "
             "Optional: `keepalived`, `openssl` and `conntrackd` for a standby, `dnsmasq-base` for LAN networks, "
-            "`bird2` for BGP, kernel MPTCP and "
+            "`unbound` for web filters, `bird2` for BGP, kernel MPTCP and "
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
         "wan.host": AgentRole(
@@ -415,6 +419,7 @@ MANIFEST = AppManifest(
         "wan.LanHost": Retention(per="gateway", rows_per=4_000, order="seen_at"),
         "wan.BusiestHost": Retention(per="gateway", rows_per=5_000, order="minute"),
         "wan.DeniedConnection": Retention(per="gateway", rows_per=5_000),
+        "wan.BlockedName": Retention(per="gateway", rows_per=5_000),
         "wan.ToolRun": Retention(at="created_at", days=1, rows=500),
         "wan.MapEpoch": Retention(per="pair", rows_per=1_000),
         # As long as the hourly link data: a monthly report without its failures would call every link available.

@@ -1,5 +1,6 @@
 """Files that the agent keeps across its lives: readable by their owner only, never half written."""
 
+import hashlib
 import json
 import os
 from pathlib import Path
@@ -46,3 +47,10 @@ def replace_bytes(path: Path, content: bytes) -> None:
         file.flush()
         os.fsync(file.fileno())
     temporary.replace(path)
+
+
+def memory_folder(state_dir: Path, purpose: str) -> Path:
+    """Return the path of a role's folder that is in memory where possible, and so empty after a boot."""
+    state_dir = state_dir.absolute()
+    name = f"nfvportal-{purpose}-{hashlib.blake2s(bytes(state_dir), digest_size=4).hexdigest()}"
+    return (Path("/run") if os.access("/run", os.W_OK) else state_dir) / name

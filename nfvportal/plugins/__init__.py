@@ -4,7 +4,7 @@ Nothing in this package imports Django, so agents read the same manifests as the
 """
 
 from nfvportal.datapath.linux.allocation import KernelNumbers
-from nfvportal.plugins.explain import Explanation, Inspection, Step
+from nfvportal.plugins.explain import Explanation, Inspection, Resolution, Step
 from nfvportal.plugins.kernel_numbers import numbers_of
 from nfvportal.plugins.manifest import (
     PORTAL,
@@ -36,6 +36,7 @@ from nfvportal.plugins.overview import (
     Cell,
     Chart,
     Drop,
+    ListUse,
     MapLink,
     Metric,
     SearchHit,
@@ -75,6 +76,7 @@ __all__ = [
     "JobKind",
     "KernelNeed",
     "KernelNumbers",
+    "ListUse",
     "MapLink",
     "Mark",
     "Metric",
@@ -86,6 +88,7 @@ __all__ = [
     "PortUse",
     "Query",
     "RemovalStep",
+    "Resolution",
     "Retention",
     "SafeValues",
     "SearchHit",

@@ -1,4 +1,4 @@
-"""What the functions ``explain_steps`` and ``explain_inspection`` of a manifest receive and return."""
+"""What a manifest's ``explain_steps``, ``explain_inspection`` and ``explain_name`` receive and return."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -46,6 +46,7 @@ class Explanation:
         facts: role -> what its ``explain`` method returned. It comes from the device, so check it.
         steps: those of the core and of the apps before this one.
         is_restricted: whether the user is restricted to some sites.
+        name: the name that the host asks for, if the user gave one.
         reply: the path of the reply to a forwarded packet; older agents have none.
     """
 
@@ -57,6 +58,7 @@ class Explanation:
     steps: Sequence[Step] = ()
     is_restricted: bool = False
     reply: Trace | None = None
+    name: str = ""
 
     def position_of(self, *kinds: str) -> int:
         """Return the index of the trace's last event of these kinds; without one, that of its last event."""
@@ -80,3 +82,11 @@ class Inspection:
     is_certain: bool = True
     exit: str = ""
     reply_steps: Sequence[Step] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Resolution:
+    """What a device's resolver responds to a host. ``address`` is empty if the name has none, or is refused."""
+
+    step: Step
+    address: str = ""

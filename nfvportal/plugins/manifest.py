@@ -536,7 +536,13 @@ class AppManifest:
     safe_values: Mapping[str, SafeValues] = field(default_factory=dict)
     home_prefixes: str = ""
     site_faults: str = ""
+    alarm_sites: str = ""
     hidden_sources: str = ""
+    list_uses: str = ""
+    name_filters: str = ""
+    resolver_addresses: str = ""
+    explain_name: str = ""
+    allow_website: str = ""
 
     @property
     def unchecked(self) -> list[str]:

@@ -121,6 +121,7 @@ class Drop:
         at_s: of its latest packet.
         service: such as ``tcp:443``.
         cause: the rule or function.
+        website: the name that was blocked, if it is known.
     """
 
     at_s: float
@@ -129,6 +130,23 @@ class Drop:
     service: str
     packet_count: int
     cause: Cell
+    website: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ListUse:
+    """Something that refers to a block list.
+
+    Args:
+        title: such as ``the chain lyon-web-filter``.
+        device_ids: the devices that need the list for it.
+        is_ending: only an earlier version refers to the list, and is being replaced.
+    """
+
+    title: str
+    url: str
+    device_ids: Sequence[int] = ()
+    is_ending: bool = False
 
 
 @dataclass(frozen=True, slots=True)

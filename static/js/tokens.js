@@ -2,6 +2,9 @@
 
 import { find, setText } from "./dom.js";
 
+// Otherwise a reload would send the form again, and create a second token.
+if (find("#new-token")) history.replaceState(null, "", location.href);
+
 const button = find("#copy-token");
 if (button && navigator.clipboard) {
   button.hidden = false;

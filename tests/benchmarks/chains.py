@@ -16,6 +16,7 @@ from tests.benchmarks.chains_appliances import appliance_rows
 from tests.benchmarks.chains_bulk import bulk_rows, inspection_rows
 from tests.benchmarks.chains_calibration import calibration_rows
 from tests.benchmarks.chains_differential import differential_rows
+from tests.benchmarks.chains_lists import lists_rows
 from tests.benchmarks.chains_memory import memory_rows
 from tests.benchmarks.chains_mirror import mirror_rows
 from tests.benchmarks.chains_offload import offload_rows
@@ -72,6 +73,7 @@ PARTS = {
     "appliance": appliance_rows,
     "offload": offload_rows,
     "stacking": stacking_rows,
+    "lists": lists_rows,
     "memory": memory_rows,
     "reassembly": stream_rows,
     "restarts": restart_rows,

@@ -37,11 +37,11 @@ STORED: Final = {
             "A production server always uses [port 443](ports.md)."
         ),
         "WEBHOOK_NETWORKS": Described(
-            "Private or loopback networks that webhooks may be sent to, such as `10.1.2.0/24,192.0.2.7`. Public "
+            "Private or loopback networks that webhooks and downloads may reach, such as `10.1.2.0/24,192.0.2.7`. Public "
             "addresses are always allowed."
         ),
         "DOWNLOAD_PROXY": Described(
-            "HTTP proxy for rule sets, such as `http://USER:PASSWORD@proxy.example:3128`. Internal hosts and those in "
+            "HTTP proxy for rule sets and block lists, such as `http://USER:PASSWORD@proxy.example:3128`. Internal hosts and those in "
             "`no_proxy` are reached directly.",
             "`https_proxy` or `http_proxy` in the environment",
         ),

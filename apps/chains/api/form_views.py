@@ -21,6 +21,7 @@ class FormChoicesSerializer(serializers.Serializer[Any]):
         help_text="The attachment point's networks, with their prefixes. Null without an attachment point.",
     )
     rule_sets = serializers.ListField(child=serializers.CharField())
+    lists = serializers.ListField(child=serializers.CharField(), help_text="The block lists of names.")
 
 
 class FormChoicesView(APIView):
@@ -34,7 +35,7 @@ class FormChoicesView(APIView):
         responses=FormChoicesSerializer,
     )
     def get(self, request: Request) -> Response:
-        """List the networks of an attachment point, and the rule sets."""
+        """List the networks of an attachment point, the rule sets and the block lists."""
         check_filters(request, ("attachment", "chain"), paged=False)
         query = request.query_params
         return Response(form_choices(chain=query.get("chain", ""), attachment=query.get("attachment", "")))

@@ -13,6 +13,12 @@ TASKS = (
     ),
     Task("Unblock websites", "/sites/?tab=security", "allow URL filter web site domain name remove", ADMIN),
     Task(
+        "Change or turn off a protection",
+        "/sites/?tab=security",
+        "disable stop web filter intrusion prevention",
+        ADMIN,
+    ),
+    Task(
         "Turn on intrusion prevention",
         "/chains/tasks/intrusion-prevention/",
         "enable IPS IDS Suricata detection threat protect branch attack signatures malware",

@@ -23,7 +23,7 @@ from apps.chains.engine.plane.operators import ROUTES_MAX
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.engine.streams.profile import inspects_streams, with_reassembly
-from apps.chains.formats.named_params import firewall_check, without_networks
+from apps.chains.formats.named_params import firewall_check, resolved_params, without_networks
 from apps.chains.formats.user_values import (
     bit_rate_of,
     boolean_of,
@@ -39,6 +39,8 @@ from nfvportal.sdk.nf_parameters import Schema, checked_params
 
 # Enough for an IDS with 1,000 signatures.
 PARAMS_MAX_BYTES: Final = 131_072
+# With a URL filter's ``blocked``.
+WEBSITES_MAX_BYTES: Final = 2_500_000
 PARAMS_MAX_DEPTH: Final = 8
 PORTS_MAX: Final = 16
 SKIPS_MAX: Final = 64
@@ -281,8 +283,11 @@ def params_parse(field: str, value: object) -> dict[str, Any]:
         raise InvalidInputError(
             field, "must hold only text, finite numbers, true, false, null, lists, objects"
         ) from error
-    if len(text) > PARAMS_MAX_BYTES:
-        raise InvalidInputError(field, f"must be at most {PARAMS_MAX_BYTES} characters of JSON")
+    most, advice = PARAMS_MAX_BYTES, ""
+    if isinstance(value.get("blocked"), list):
+        most, advice = WEBSITES_MAX_BYTES, "; put more websites into a block list"
+    if len(text) > most:
+        raise InvalidInputError(field, f"must be at most {most} characters of JSON{advice}")
     nested_at_most(field, value, PARAMS_MAX_DEPTH)
     if "\\u0000" in text or _UNSTORABLE.search(text):
         raise InvalidInputError(field, "must not contain NUL characters")
@@ -476,7 +481,7 @@ def settings_check(
             firewall_check(params)
             _check_actions(params)
         elif implementation in MAKERS:
-            make_nf(implementation, params)
+            make_nf(implementation, resolved_params(implementation, params, {}))
         elif implementation in shipped_manifests():
             shipped_manifests()[implementation].checked(params)
         elif implementation in FOREIGN:

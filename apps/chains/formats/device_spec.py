@@ -42,6 +42,7 @@ from nfvportal.common.inputs.records import (
     text,
     whole,
 )
+from nfvportal.common.name_lists import parse_list_name, parse_list_versions
 
 FABRIC_MTU: Final = 1600
 PATHS_MAX: Final = 128
@@ -269,7 +270,7 @@ class ApplianceSpec:
 
 @dataclass(frozen=True, slots=True)
 class NfSpec:
-    """One NF instance on a server. The agent adds the last three fields.
+    """One NF instance on a server. The agent adds the last four fields.
 
     Args:
         indexes: its index in the operator table of each epoch.
@@ -285,6 +286,7 @@ class NfSpec:
         live: the parameters that its program reloads without a restart.
         code: the server's copy of the package or manifest that it runs; empty for what is installed.
         home: the server's state folder; empty if nothing outlives the process.
+        lists: the folders of the block lists that it names.
     """
 
     instance: Annotated[str, text(200, 1)]
@@ -305,6 +307,7 @@ class NfSpec:
     live: Annotated[frozenset[str], items(text(200), 0, 256, frozenset), OMIT] = frozenset()
     code: Annotated[str, text(4096), OMIT] = ""
     home: Annotated[str, text(4096), OMIT] = ""
+    lists: Annotated[Mapping[str, str], table(parse_list_name, text(4096)), OMIT] = _empty()
 
     @property
     def places(self) -> list[tuple[int, int, int, int]]:
@@ -392,10 +395,14 @@ class DeviceSpec:
 
 @dataclass(frozen=True, kw_only=True)
 class ServerSpec(DeviceSpec):
-    """``views``: the results of the NFs' views, by instance. ``has_trials``: whether to run the self-test."""
+    """``views``: the results of the NFs' views, by instance. ``has_trials``: whether to run the self-test.
+
+    ``lists``: the digests of the block lists that the NFs name.
+    """
 
     nfs: Annotated[tuple[NfSpec, ...], _rows(NfSpec, NFS_MAX)] = ()
     views: Annotated[Mapping[str, Any] | None, optional(object_of), OMIT] = None
+    lists: Annotated[Mapping[str, str], parse_list_versions, OMIT] = _empty()
     has_trials: Annotated[bool, flag_of] = False
     state: Annotated[StateQuestion | None, optional(record(StateQuestion)), OMIT] = None
 
@@ -420,6 +427,8 @@ class AttachmentSpec:
     skipped_networks: Annotated[tuple[str, ...] | None, items(text(32, 1), 0, OTHER_INTERFACES_MAX), OMIT] = (
         None
     )
+    # The LAN interfaces whose DNS with the machine itself passes the chains too.
+    resolver_ingress: Annotated[tuple[str, ...], items(interface_of, 0, OTHER_INTERFACES_MAX + 1), OMIT] = ()
     has_standby: Annotated[bool, flag_of, OMIT] = False
     addresses: Annotated[tuple[ChainAddress, ...], addresses_from_json, OMIT] = ()
 

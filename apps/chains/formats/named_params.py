@@ -13,6 +13,7 @@ from typing import Any, Final
 from apps.chains.engine.nfs.firewall import RULES_MAX, Firewall
 from apps.chains.engine.nfs.settings import PROTOCOLS
 from apps.chains.engine.programs.rule_text import negated
+from apps.chains.formats.websites import URL_FILTER, allowed_of, plain_websites
 from nfvportal.common.checks import list_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.services import parse_services
@@ -22,7 +23,7 @@ Networks = Mapping[str, Sequence[str]]
 
 SURICATA: Final = ("suricata_ids", "suricata_ips", "suricata_inline_ids")
 # The implementations that take the parameter ``networks``.
-WITH_NETWORKS: Final = ("url_filter", *SURICATA)
+WITH_NETWORKS: Final = (URL_FILTER, *SURICATA)
 NETWORKS_MAX, SERVICES_MAX, COMMENT_MAX = 16, 64, 200
 # Of the Suricata rule that passes the traffic of other networks.
 OTHER_NETWORKS_SID: Final = 2_000_000_055
@@ -57,10 +58,12 @@ def resolved_params(implementation: str, params: Mapping[str, Any], networks: Ne
     if implementation not in WITH_NETWORKS:
         return dict(params)
     plain = {key: value for key, value in params.items() if key != "networks"}
+    if implementation == URL_FILTER:
+        plain = plain_websites(plain, networks)
     if not (names := _listed_names(params)):
         return plain
     prefixes = _outermost([prefix for name in names for prefix in networks.get(name, ())]) or [NO_ADDRESS]
-    if implementation == "url_filter":
+    if implementation == URL_FILTER:
         return plain | {"sources": prefixes}
     others = f"{negated(prefixes)} any"
     rule = f'pass ip {others} -> {others} (msg:"Other networks"; sid:{OTHER_NETWORKS_SID};)'
@@ -71,7 +74,8 @@ def resolved_params(implementation: str, params: Mapping[str, Any], networks: Ne
 def networks_named(implementation: str, params: Mapping[str, Any]) -> set[str]:
     """Return the names of the networks that parameters refer to."""
     if implementation in WITH_NETWORKS:
-        return set(_listed_names(params))
+        exceptions = allowed_of(params) if implementation == URL_FILTER else ()
+        return {*_listed_names(params), *(each.network for each in exceptions if each.network)}
     rules = params.get("rules") if implementation == "firewall" else None
     rows = [rule for rule in rules if isinstance(rule, dict)] if isinstance(rules, list) else []
     return {name for rule in rows for end in _ENDS if (name := _name_in(rule.get(end))) is not None}

@@ -503,11 +503,13 @@ class ChainDrop(models.Model):
     destination = models.CharField(max_length=45)
     service = models.CharField(max_length=20)
     packet_count = models.BigIntegerField()
+    website = models.CharField(max_length=253, default="")
+    reason = models.CharField(max_length=400, default="")
 
     class Meta:
         constraints = [
             models.UniqueConstraint(
-                fields=["chain", "source", "destination", "service", "nf"], name="chain_drop_once"
+                fields=["chain", "source", "destination", "service", "nf", "website"], name="chain_drop_once"
             )
         ]
         indexes = [models.Index(fields=["site", "-at"], name="chain_drop_by_site")]

@@ -1,6 +1,7 @@
 """Which classifier takes a chain's traffic, and which servers that classifier can reach."""
 
-from collections.abc import Iterable
+import re
+from collections.abc import Collection, Iterable, Iterator
 from ipaddress import ip_network
 
 from django.db.models import Exists, OuterRef, Q, QuerySet
@@ -8,7 +9,7 @@ from django.db.models import Exists, OuterRef, Q, QuerySet
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.formats.definition import Definition
 from apps.chains.mapping import planned_chain
-from apps.chains.models import Deployment, Plan
+from apps.chains.models import Chain, Deployment, Plan
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_of, is_combined
 from nfvportal.common.errors import InvalidInputError
@@ -20,6 +21,16 @@ def classifier_for(definition: Definition) -> Device:
     """Return the classifier of a chain as it is defined; see ``_classifier``."""
     pinned = [nf["pinned_server"] for nf in definition["nfs"]]
     return _classifier(definition["name"], definition["attachment"], pinned)
+
+
+def alarm_sites(things: Collection[str]) -> Iterator[tuple[str, int]]:
+    """Yield the site of each chain's attachment point: where it runs, or else the one that it names."""
+    ids = [int(found[1]) for each in things if (found := re.fullmatch("chain:([0-9]+)", each))]
+    live = dict(Deployment.objects.filter(chain__in=ids, is_active=True).values_list("chain", "device_ids"))
+    for chain in Chain.objects.filter(pk__in=ids):
+        named = Q(name=chain.definition.get("attachment") or "")
+        devices = Device.objects.filter(Q(pk=live[chain.pk][CLASSIFIER]) if chain.pk in live else named)
+        yield from ((f"chain:{chain.pk}", site) for site in devices.values_list("site", flat=True))
 
 
 def _classifier(chain: str, attachment: str, pinned: Iterable[str]) -> Device:

@@ -41,7 +41,8 @@ def site_drops(site: Site, user: AnyUser, addresses: Sequence[str]) -> list[Drop
             row.destination,
             row.service,
             row.packet_count,
-            _cause(row.chain.name, row.nf),
+            replace(_cause(row.chain.name, row.nf), detail=row.reason),
+            row.website,
         )
         for row in rows[:ENTRIES_MAX]
     ]
@@ -75,4 +76,4 @@ def _cause(chain: str, nf: str) -> Cell:
 
 
 def _key(drop: Drop) -> tuple[str, ...]:
-    return drop.source, drop.destination, drop.service, drop.cause.text
+    return drop.source, drop.destination, drop.service, drop.cause.text, drop.website

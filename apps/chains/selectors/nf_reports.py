@@ -11,11 +11,14 @@ from apps.chains.engine.chain import Chain
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.formats.definition import settings_check
+from apps.chains.formats.websites import URL_FILTER
 from apps.chains.models import Appliance, NfType, RuleSet
 from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.lists.models import Kind
+from nfvportal.portal.lists.selectors import lists_check
 
 # What a server is assumed to run until it has reported its types.
 _ASSUMED = [
@@ -89,6 +92,8 @@ def params_check(field: str, implementation: str, params: Mapping[str, Any]) -> 
     is_reported = implementation and implementation not in shipped_types()
     row = NfType.objects.filter(implementation=implementation).first() if is_reported else None
     settings_check(field, implementation, params, row.declared.get("parameters") if row else None)
+    if implementation == URL_FILTER:
+        lists_check(f"{field}.params.lists", params.get("lists") or (), Kind.NAMES)
     if params.get("rule_sets") or params.get("signature_actions"):
         _rules_check(field, implementation, params)
 

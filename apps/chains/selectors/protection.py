@@ -7,7 +7,12 @@ from typing import Any
 from apps.chains.coverage import coverage_of
 from apps.chains.engine.analysis.overlap import Rewriting, Rule
 from apps.chains.engine.analysis.stack import Stack
+from apps.chains.engine.nfs.web_policy import EVERY_NAME
+from apps.chains.formats.websites import URL_FILTER, Allowed, allowed_of
 from apps.chains.models import Deployment
+from apps.chains.resolver_traffic import resolver_obstacles
+from apps.chains.selectors import implementations_by_type
+from apps.chains.selectors.rule_sets import awaited_rule_sets
 from apps.chains.selectors.stacking import stack_of
 from apps.chains.specs import attachment_of
 from nfvportal.portal.inventory.models import Device
@@ -16,10 +21,14 @@ from nfvportal.portal.inventory.site_networks import network_prefixes
 
 @dataclass(frozen=True, slots=True)
 class Protection:
-    """The functions that all, some or none of a network's traffic passes, as ``function (chain)``, in order."""
+    """The functions that all, some or none of a network's traffic passes, as ``function (chain)``, in order.
+
+    ``dns_obstacle`` is the NF that keeps its queries to the gateway from an inspector.
+    """
 
     network: str
     is_inspected: bool
+    dns_obstacle: str = ""
     always: list[str] = field(default_factory=list)
     partly: list[str] = field(default_factory=list)
     never: list[str] = field(default_factory=list)
@@ -33,13 +42,17 @@ def protection_of(classifier: Device) -> Iterator[Protection]:
         return
     stack, prefixes = stack_of(plans.values()), network_prefixes(classifier)
     uninspected = coverage_of(attachment_of(classifier)).skipped
+    by_chain = {plan.chain: plan for plan in plans.values()}
+    obstacles = resolver_obstacles(attachment_of(classifier), by_chain, implementations_by_type())
     for network in sorted(prefixes):
-        found = Protection(network, network not in uninspected)
+        found = Protection(network, network not in uninspected, obstacles.get(network, ""))
         traffic = Rule("", {"networks": [network]}, 0, 0, site_networks=prefixes)
         for rule in (one for one in stack.rules if found.is_inspected and one.meets(traffic)):
             names = _list_for(found, stack, rule, traffic)
             for nf in plans[rule.chain].inputs["nfs"]:
-                if (share := _share_of(nf["params"], traffic, prefixes)) is not None:
+                if (share := _share_of(nf["params"], traffic, prefixes)) is not None and not _is_idle(
+                    nf, network
+                ):
                     target = found.partly if names is found.always and not share else names
                     target.append(f"{nf['name']} ({rule.chain})")
         yield found
@@ -60,3 +73,10 @@ def _share_of(params: Mapping[str, Any], traffic: Rule, prefixes: Mapping[str, S
     if networks := params.get("networks"):
         return Rule("", {"networks": networks}, 0, 0, site_networks=prefixes).covers(traffic) or None
     return not params.get("sources")
+
+
+def _is_idle(nf: Mapping[str, Any], network: str) -> bool:
+    """Whether a filter exempts a network, or an inspector has no rules yet."""
+    if nf["type"] == URL_FILTER:
+        return Allowed(EVERY_NAME, network) in allowed_of(nf["params"])
+    return not nf["params"].get("rules") and bool(awaited_rule_sets([nf["params"]]))

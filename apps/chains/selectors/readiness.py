@@ -1,6 +1,7 @@
 """What a requested deployment waits for, and why the last one failed."""
 
-from typing import Final
+from collections.abc import Collection
+from typing import Any, Final
 
 from django.db.models import Q
 
@@ -8,7 +9,7 @@ from apps.chains.formats.definition import Definition
 from apps.chains.models import Chain, Deployment, NfType
 from apps.chains.selectors.attachments import classifier_for, servers_reached
 from apps.chains.selectors.nf_reports import installed_types
-from apps.chains.selectors.rule_sets import empty_rule_sets
+from apps.chains.selectors.rule_sets import awaited_rule_sets
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, SURICATA_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Device
@@ -27,7 +28,7 @@ def chains_for(classifier: Device) -> Q:
 
 def missing_preparation(definition: Definition) -> str:
     """Return what a chain's devices or rule sets still lack, as a sentence; empty if nothing is known to."""
-    if empty := empty_rule_sets(nf["params"] for nf in definition["nfs"]):
+    if empty := awaited_rule_sets([nf["params"] for nf in definition["nfs"]]):
         return f"The rule set {empty[0]} has no rules yet."
     try:
         classifier = classifier_for(definition)
@@ -48,23 +49,33 @@ def _first_start(classifier: Device) -> str:
     return next(refusals, f"{classifier} is preparing its first chain, which takes a minute or two.")
 
 
+def lacks_suricata(slugs: Collection[str], classifier: Device) -> bool:
+    """Whether some NF types need Suricata, and no server of a classifier is known to have it."""
+    wanted = _suricata_types(slugs)
+    return bool(wanted) and not wanted <= {
+        row["name"] for row in _reported(wanted, classifier) if not row["error"]
+    }
+
+
+def _suricata_types(slugs: Collection[str]) -> set[str]:
+    types = NfType.objects.filter(slug__in=slugs, implementation__startswith="suricata_")
+    return {row.implementation for row in types}
+
+
+def _reported(wanted: Collection[str], classifier: Device) -> list[Any]:
+    names = {each.name for each in servers_reached(classifier)}
+    servers = (server for server in installed_types() if server["name"] in names)
+    return [row for server in servers for row in server["types"] if row["name"] in wanted]
+
+
 def _suricata_installation(definition: Definition, classifier: Device) -> str:
-    types = NfType.objects.filter(
-        slug__in=[nf["type"] for nf in definition["nfs"]], implementation__startswith="suricata_"
+    wanted = _suricata_types([nf["type"] for nf in definition["nfs"]])
+    installing = (
+        servers_reached(classifier).filter(roles__contains=[SURICATA_ROLE]).first() if wanted else None
     )
-    wanted = {row.implementation for row in types}
-    servers = servers_reached(classifier)
-    installing = servers.filter(roles__contains=[SURICATA_ROLE]).first() if wanted else None
     if installing is None:
         return ""
-    names = {each.name for each in servers}
-    reported = [
-        row
-        for server in installed_types()
-        if server["name"] in names
-        for row in server["types"]
-        if row["name"] in wanted
-    ]
+    reported = _reported(wanted, classifier)
     if wanted <= {row["name"] for row in reported if not row["error"]}:
         return ""
     for answer in active_answers([installing.pk], SURICATA_ROLE):

@@ -1,6 +1,6 @@
 """Rule sets, and the chains that use them."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from django.db.models import Prefetch, QuerySet
@@ -46,6 +46,13 @@ def empty_rule_sets(params: Iterable[Mapping[str, Any]]) -> list[str]:
         if names
         else []
     )
+
+
+def awaited_rule_sets(params: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Return the empty rule sets of a chain that would do nothing without them. Any other chain does not wait."""
+    empty = empty_rule_sets(params)
+    is_idle = all(one.get("rule_sets") and set(one["rule_sets"]) <= set(empty) for one in params if empty)
+    return empty if is_idle else []
 
 
 def running_jobs() -> QuerySet[Job]:

@@ -15,6 +15,7 @@ from apps.chains.formats.definition import (
     definition_parse,
     with_defaults,
 )
+from apps.chains.formats.websites import URL_FILTER, new_lines_check
 from apps.chains.mapping import definition_of, known_types
 from apps.chains.models import OPEN_STATUSES, Chain, ChainRevision, ManagedChain, SignatureOverride
 from apps.chains.selectors import chain_get
@@ -91,7 +92,7 @@ def chain_update(
             check(row)
         before = definition_of(row)
         definition = definition_completed(_with_known_secrets(definition, before), before["nfs"])
-        definition_check(definition)
+        definition_check(definition, before["nfs"])
         if before == definition:
             return chain_get(name)
         row.definition, row.title = with_sealed_secrets(definition), definition["title"]
@@ -150,10 +151,11 @@ def definition_completed(definition: Definition, stored: Sequence[NfJson] = ()) 
     return with_defaults(definition, known_types(types_of(definition)), stored)
 
 
-def definition_check(definition: Definition) -> None:
+def definition_check(definition: Definition, stored: Sequence[NfJson] = ()) -> None:
     """Refuse what the catalogue does not know, and settings that an implementation would refuse.
 
     Settings that are left out altogether may follow later: a chain can be drawn and planned before all are known.
+    ``stored`` has the NFs of its previous version.
 
     Raises:
         InvalidInputError: naming the field and the limit.
@@ -164,6 +166,9 @@ def definition_check(definition: Definition) -> None:
         known = types[nf["type"]]
         if not _has_only_defaults(nf, known):
             params_check(f"nfs[{index}]", known.implementation, nf["params"])
+        if known.implementation == URL_FILTER:
+            before = next((each["params"] for each in stored if each["name"] == nf["name"]), {})
+            new_lines_check(f"nfs[{index}].params.blocked", nf["params"], before)
 
 
 def _has_only_defaults(nf: NfJson, known: KnownType) -> bool:

@@ -24,7 +24,7 @@ from apps.chains.selectors.appliances import instances_for
 from apps.chains.selectors.attachments import classifier_of_plan, servers_reached
 from apps.chains.selectors.hidden_sources import hidden_sources_check
 from apps.chains.selectors.nf_reports import params_check
-from apps.chains.selectors.rule_sets import empty_rule_sets
+from apps.chains.selectors.rule_sets import awaited_rule_sets
 from apps.chains.selectors.stacking import translations_check
 from apps.chains.services.alarms import alarms_end, writes_end
 from apps.chains.services.announcements import announce_deployment
@@ -73,7 +73,7 @@ def plan_check(plan: Plan) -> dict[str, int]:
                 f"the action profile of {nf.type} has changed since this plan was made; plan the chain again"
             )
             raise InvalidInputError(f"nfs[{index}].type", limit)
-    if empty := empty_rule_sets(nf.params for nf in chain.nfs):
+    if empty := awaited_rule_sets([nf.params for nf in chain.nfs]):
         raise InvalidInputError("plan", f"needs the rule set {empty[0]}, which has no rules yet")
     if shared := ports_shared_of(plan):
         raise InvalidInputError("plan", shared[0])

@@ -20,14 +20,15 @@ def drops_store(chain: Chain, epoch: int, rows: Sequence[dict[str, Any]]) -> Non
         return
     sources = {entry[0] for row in rows for entry in row["drops"]}
     known = {
-        (each.nf, each.source, each.destination, each.service): each.packet_count
+        (each.nf, each.source, each.destination, each.service, each.website): each.packet_count
         for each in ChainDrop.objects.filter(chain=chain, source__in=sources)
     }
     changed = {}
     for row in rows:
         nf, at = row["nf"].rpartition("/")[2].partition(".")[0][:63], datetime.fromtimestamp(row["at_s"], UTC)
-        for source, destination, service, count in row["drops"]:
-            key = nf, source, destination, service
+        for source, destination, service, count, *named in row["drops"]:
+            website, reason = named or ("", "")
+            key = nf, source, destination, service, website
             known[key] = known.get(key, 0) + count
             changed[key] = ChainDrop(
                 chain=chain,
@@ -38,10 +39,12 @@ def drops_store(chain: Chain, epoch: int, rows: Sequence[dict[str, Any]]) -> Non
                 destination=destination,
                 service=service,
                 packet_count=known[key],
+                website=website,
+                reason=reason,
             )
     ChainDrop.objects.bulk_create(
         [changed[key] for key in sorted(changed)],
         update_conflicts=True,
-        unique_fields=["chain", "source", "destination", "service", "nf"],
-        update_fields=["site", "at", "packet_count"],
+        unique_fields=["chain", "source", "destination", "service", "nf", "website"],
+        update_fields=["site", "at", "packet_count", "reason"],
     )

@@ -15,15 +15,18 @@ from django.utils.text import slugify
 from apps.chains.coverage import coverage_of
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.analysis.stack import Stack
+from apps.chains.engine.nfs.web_policy import EVERY_NAME
 from apps.chains.formats.definition import NfJson
+from apps.chains.formats.websites import allowed_of
 from apps.chains.mapping import definition_of
 from apps.chains.models import AttachmentMode, Chain
 from apps.chains.selectors import implementations_by_type
 from apps.chains.selectors.attachments import servers_reached
-from apps.chains.selectors.readiness import chains_for
+from apps.chains.selectors.readiness import chains_for, lacks_suricata
 from apps.chains.services.deployment_requests import chains_with_state, deployment_state
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.name_lists import is_allowed
 from nfvportal.portal.config.section import Edit
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.site_networks import network_prefixes, routed_networks
@@ -56,6 +59,11 @@ def chains_at(device: Device) -> list[Chain]:
     """Return the chains that run at an attachment point, or are requested to."""
     rows = chains_with_state().filter(chains_for(device))
     return [row for row in rows.select_related("managed") if deployment_state(row) is not False]
+
+
+def own_chains_at(device: Device) -> list[Chain]:
+    """Return those of ``chains_at`` that no other app manages."""
+    return [chain for chain in chains_at(device) if not hasattr(chain, "managed")]
 
 
 def require_live(chain: Chain) -> None:
@@ -223,8 +231,26 @@ class Insertion:
                 self.notices.append(
                     f"The new settings of {nf['name']} apply to all its traffic in the chain {chain}."
                 )
-            nf["params"] = merged
+            nf["params"] = self._without_exceptions(merged)
             self._lacking = {name: part for name, part in self._lacking.items() if name not in served}
+
+    def _without_exceptions(self, params: dict[str, Any]) -> dict[str, Any]:
+        """Return a filter's parameters without the exceptions that a new block contradicts."""
+        blocked = self._function.params.get("blocked", ())
+        if not (blocked and params.get("allowed")):
+            return params
+        kept = []
+        for line in params["allowed"]:
+            own = allowed_of({"allowed": [line]})
+            applying = {
+                each.name for each in own if each.network in ("", *(self._networks or [each.network]))
+            }
+            if own and all(each.name in blocked and each.name in applying for each in own):
+                continue
+            kept.append(line)
+            if any(is_allowed(name, applying) for name in blocked) or EVERY_NAME in applying:
+                self.notices.append(f"The exception “{line}” stays, and wins over this block.")
+        return {**params, "allowed": kept}
 
     def _widen_copy(self) -> bool:
         """Let a shared function that serves some networks serve the others too; return whether one can."""
@@ -247,13 +273,15 @@ class Insertion:
     def _join_chain(self) -> bool:
         """Add the function to a chain that all the remaining traffic passes; return whether there is one."""
         function, networks = self._function, list(filter(None, self._lacking))
-        if self._partial_copies():
+        # While Suricata is not installed, its chain waits. That must hold up no other function.
+        if self._partial_copies() or lacks_suricata([function.type], self._gateway):
             return False
         for chain, draft in self._drafts.items():
             # With a return path, a chain that skips another one would take connections from outside away from it.
             is_fixed = (
                 draft["copy_of"] or draft["is_one_way"] or draft["skips"] or deployment_state(chain) is None
             )
+            is_fixed = is_fixed or lacks_suricata([nf["type"] for nf in draft["nfs"]], self._gateway)
             if is_fixed or not all(self._reaches(chain, part) for part in self._lacking.values()):
                 continue
             scope = {} if self._rule_for(networks).covers(self._rules[chain]) else {"networks": networks}

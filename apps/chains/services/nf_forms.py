@@ -9,18 +9,20 @@ from apps.chains.services.chains import definition_check
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.sealing import hidden_fields
 from nfvportal.portal.inventory.site_networks import network_prefixes
+from nfvportal.portal.lists.models import Kind
+from nfvportal.portal.lists.selectors import list_names
 
 _UNNAMED: Final = "unnamed"
 
 
 def form_choices(*, chain: str, attachment: str) -> dict[str, Any]:
-    """Return the rule sets, and the networks of a chain's attachment point: ``None`` if it has no such point."""
+    """Return rule sets, lists of names, and the networks of a chain's attachment point: ``None`` without one."""
     try:
         networks = network_prefixes(classifier_for(_chain_of("monitor", {}, chain or _UNNAMED, attachment)))
     except InvalidInputError:
         networks = None
     rule_sets = RuleSet.objects.order_by("name").values_list("name", flat=True)
-    return {"networks": networks, "rule_sets": list(rule_sets)}
+    return {"networks": networks, "rule_sets": list(rule_sets), "lists": list_names(Kind.NAMES)}
 
 
 def params_error(*, type: str, params: object) -> InvalidInputError | None:

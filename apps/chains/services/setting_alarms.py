@@ -34,7 +34,7 @@ TRANSPARENT: Final = AttachmentPoint.objects.filter(
 def naming_networks(rows: QuerySet[Deployment] = LIVE) -> Iterator[tuple[Deployment, set[str], set[str]]]:
     """Yield the deployments that name networks, with the names in the match and those in the NFs' parameters."""
     types = dict(NfType.objects.values_list("slug", "implementation"))
-    is_likely = Q(plan__content__match__has_key="networks") | Q(plan__inputs__nfs__icontains="network")
+    is_likely = Q(plan__content__match__has_key="networks") | Q(plan__inputs__nfs__iregex="network|allowed")
     for row in rows.filter(is_likely).select_related("chain__managed", "plan"):
         matched = set(row.plan.content.get("match", {}).get("networks", ()))
         named = named_networks(planned_chain(row.plan), types)
@@ -54,7 +54,8 @@ def settings_check() -> None:
 def _servers_mark() -> None:
     """Let separate servers follow their sites' prefixes: a renumbering marks only the gateway."""
     held = [row.device_ids for row, _, named in naming_networks() if named]
-    for slug in home_net_schemas():
+    firewalls = NfType.objects.filter(implementation="firewall").values_list("slug", flat=True)
+    for slug in (*home_net_schemas(), *firewalls):
         held += LIVE.filter(plan__inputs__nfs__contains=[{"type": slug}]).values_list("device_ids", flat=True)
     with transaction.atomic():
         devices_mark({pk for ids in held for pk in ids.values() if pk != ids[CLASSIFIER]})

@@ -48,6 +48,9 @@ def _drops(value: object) -> bool:
 
 def _is_drop(entry: object) -> bool:
     match entry:
+        case [str(source), str(destination), str(service), int(packets), str(website), str(reason)]:
+            is_text = len(website) <= 253 and len(reason) <= 400 and (website + reason).isprintable()
+            return is_text and _is_drop([source, destination, service, packets])
         case [str(source), str(destination), str(service), int(packets)]:
             return bool(_DROP.fullmatch(f"{source} {destination} {service}")) and 0 < packets < 2**31
     return False

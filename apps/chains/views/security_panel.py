@@ -1,5 +1,6 @@
 """The chains of a site's Security tab, in the order in which traffic passes them, and what each network passes."""
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import urlencode
@@ -13,27 +14,31 @@ from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.analysis.stack import Stack
 from apps.chains.events import ChainRow
 from apps.chains.formats.definition import NfJson
+from apps.chains.formats.websites import URL_FILTER, blocked_of
 from apps.chains.mapping import definition_of, definition_shown
 from apps.chains.models import Chain
 from apps.chains.selectors import chain_rows
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import chains_for, last_failure, missing_preparation
+from apps.chains.selectors.rule_sets import empty_rule_sets
 from apps.chains.selectors.stacking import live_rules
 from apps.chains.services.deployment_requests import (
     are_devices_connected,
     chains_with_state,
     deployment_state,
 )
-from apps.chains.services.insertion import rule_at
-from apps.chains.services.unblocking import blocked_names
+from apps.chains.services.insertion import own_chains_at, rule_at
+from apps.chains.services.unblocking import filters_at
 from apps.chains.specs import CLASSIFIER_ROLE, attachment_of
+from apps.chains.views.function_tasks import GUIDED
 from apps.chains.views.security_tasks import GATEWAY_ROLE
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.accounts.access import Role, has_role
 from nfvportal.portal.inventory.held import held_devices
 from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.inventory.site_networks import network_prefixes
+from nfvportal.portal.lists.selectors import empty_lists
 
 NAMES_SHOWN: Final = 3
 COLUMNS: Final = ("Chain", "State", "Applies to", "Functions")
@@ -74,7 +79,11 @@ def _network_rows(classifier: Device) -> Iterator[list[Cell]]:
             yield [Cell(each.network), Cell("not inspected", state="degraded"), Cell(""), Cell("")]
         else:
             functions = (" → ".join(each.always) or "nothing", ", ".join(each.partly), ", ".join(each.never))
-            yield [Cell(each.network), *map(Cell, functions)]
+            caveat = (
+                each.dns_obstacle
+                and f"DNS to the gateway is not inspected: {each.dns_obstacle} could change or drop it."
+            )
+            yield [Cell(each.network, detail=caveat), *map(Cell, functions)]
 
 
 def _actions(request: HttpRequest, site: Site, classifiers: Sequence[Device]) -> Iterator[Cell]:
@@ -82,15 +91,28 @@ def _actions(request: HttpRequest, site: Site, classifiers: Sequence[Device]) ->
     if gateway and has_role(request.user, Role.ADMIN):
         query = urlencode({"site": site.name})
         yield Cell("Block websites", f"{reverse('chain-block-websites')}?{query}")
-        if blocked_names(classifiers):
+        if filters_at(classifiers):
             yield Cell("Unblock websites", f"{reverse('chain-unblock-websites')}?{query}")
         yield Cell("Turn on intrusion prevention", f"{reverse('chain-intrusion-prevention')}?{query}")
+        yield from _function_actions(classifiers)
         if not classifiers:
             yield Cell(
                 "New chain", f"{reverse('chain-classifier-add')}?{urlencode({'gateway': gateway.name})}"
             )
     if classifiers and has_role(request.user, Role.OPERATOR):
         yield Cell("New chain", f"{reverse('chain-new')}?{urlencode({'attachment': classifiers[0].name})}")
+
+
+def _function_actions(classifiers: Sequence[Device]) -> Iterator[Cell]:
+    chains = (chain for each in classifiers for chain in own_chains_at(each))
+    guided = [
+        (chain.name, nf) for chain in chains for nf in definition_shown(chain)["nfs"] if nf["type"] in GUIDED
+    ]
+    counts = Counter(nf["type"] for _, nf in guided)
+    for chain, nf in guided:
+        title = GUIDED[nf["type"]] if counts[nf["type"]] == 1 else f"{nf['name']} of {chain}"
+        yield Cell(f"Change {title}", reverse("chain-function-change", args=[chain, nf["name"]]))
+        yield Cell(f"Turn off {title}", reverse("chain-function-off", args=[chain, nf["name"]]))
 
 
 def _rows(classifier: Device) -> Iterator[list[Cell]]:
@@ -131,9 +153,20 @@ def _state(chain: Chain, row: ChainRow) -> Cell:
         return Cell("not applied", state="idle")
     if not chain.is_current:
         return Cell("changes not applied", state="degraded", detail=earlier.strip())
+    if cause := _missing_entries(definition_shown(chain)["nfs"]):
+        return Cell("waiting", state="degraded", detail=f"{cause} The rest is live.")
     if count := row["alarm_count"]:
         return Cell(f"{count} alarm{pluralize(count)}", state="degraded")
     return Cell("no data", state="unknown") if row["at_s"] is None else Cell("live", state="up")
+
+
+def _missing_entries(nfs: Sequence[NfJson]) -> str:
+    if empty := empty_rule_sets(nf["params"] for nf in nfs):
+        return f"The rule set {empty[0]} has no rules yet."
+    empty = empty_lists(
+        {name for nf in nfs if nf["type"] == URL_FILTER for name in nf["params"].get("lists") or ()}
+    )
+    return f"The list {empty[0]} has no entries yet." if empty else ""
 
 
 def _match_text(rule: Rule) -> str:
@@ -151,8 +184,13 @@ def _summary(nf: NfJson) -> str:
     """Return what the functions of the guided tasks are set to."""
     params = nf["params"]
     scope = f" for {_some(params, 'networks')}" if params.get("networks") else ""
-    if nf["type"] == "url_filter" and params.get("blocked"):
-        return f"Blocks {_some(params, 'blocked')}{scope}."
+    if nf["type"] == URL_FILTER and (params.get("blocked") or params.get("lists")):
+        typed = {"blocked": list(blocked_of(params).entries)}
+        lists = params.get("lists") and f"the list{pluralize(params['lists'])} {_some(params, 'lists')}"
+        blocked = ", and ".join(filter(None, (lists, _some(typed, "blocked"))))
+        return f"Blocks {blocked}{scope}." + (
+            f" Allows {_some(params, 'allowed')}." if params.get("allowed") else ""
+        )
     if nf["type"] == "suricata_ips" and params.get("rule_sets"):
         return f"Inspects with the rule set {_some(params, 'rule_sets')}{scope}."
     return ""

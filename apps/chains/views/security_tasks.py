@@ -1,22 +1,18 @@
-"""The guided tasks *Block websites*, *Unblock websites* and *Turn on intrusion prevention*."""
+"""What the guided tasks of the Security tab share, and *Turn on intrusion prevention*."""
 
-import re
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
 from django import forms
 from django.db.models import Q
-from django.http import Http404, HttpRequest, HttpResponse, QueryDict
+from django.http import HttpRequest, HttpResponse, QueryDict
 
 from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.models import AttachmentPoint, Chain, FailurePolicy, RuleSet
-from apps.chains.selectors.devices import devices_with_role
 from apps.chains.services.insertion import Function, Insertion
-from apps.chains.services.unblocking import blocked_names, unblocking_edits
-from apps.chains.specs import CLASSIFIER_ROLE, SURICATA_ROLE
+from apps.chains.specs import SURICATA_ROLE
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.inputs.domain_names import ascii_name
 from nfvportal.common.inputs.values import quoted
 from nfvportal.portal.accounts.access import AnyUser, Role, role_required
 from nfvportal.portal.config.changes.edits import Applied
@@ -26,7 +22,7 @@ from nfvportal.portal.config.section import Edit
 from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.inventory.site_networks import network_prefixes
 from nfvportal.portal.web.pages.form_layout import Step
-from nfvportal.portal.web.pages.widgets import ChoicesField, ListField, SuggestingInput, TextField
+from nfvportal.portal.web.pages.widgets import ChoicesField, SuggestingInput, TextField
 
 GATEWAY_ROLE: Final = "wan.gateway"
 IPS: Final = "suricata_ips"
@@ -35,19 +31,32 @@ PUBLIC_RULES: Final = {
     "name": "et-open",
     "url": "https://rules.emergingthreats.net/open/suricata-7.0/emerging.rules.tar.gz",
 }
-_HOST: Final = re.compile(r"([a-z0-9_]([a-z0-9_-]{0,62})\.)*[a-z0-9]([a-z0-9-]{0,62})")
-_WHERE: Final = Step("Where", ["site", "tag", "networks"])
-_FAILURE: Final = Step("Options", ["on_failure"])
+WHERE: Final = Step("Where", ["site", "tag", "networks"])
+FAILURE: Final = Step("Options", ["on_failure"])
 
 
-class SecurityTask(ChangeForm):
-    """Adds a function to some networks, at one site or at all with a tag. A subclass implements ``function``."""
+class PreviewedTask(ChangeForm):
+    """A task of the Security tab. ``edits`` may add ``warnings`` to the preview."""
 
     always_previews = True
     submit, confirm = "Preview", "Apply"
     success = "Saved. The Security tab of a site shows when it is in force."
     manual = "chains/security.md"
     back = "/sites/?tab=security"
+
+    def __init__(self, data: QueryDict | None) -> None:
+        super().__init__(data)
+        self.warnings: list[str] = []
+
+    def apply(self, user: AnyUser, confirmed: str) -> Applied:
+        """Add the notices to the preview."""
+        applied = super().apply(user, confirmed)
+        applied.warnings = self.warnings + applied.warnings
+        return applied
+
+
+class SecurityTask(PreviewedTask):
+    """Adds a function to some networks, at one site or at all with a tag. A subclass implements ``function``."""
 
     site = TextField(required=False)
     tag = forms.ChoiceField(label="Or all sites with the tag", required=False)
@@ -64,18 +73,17 @@ class SecurityTask(ChangeForm):
 
     def __init__(self, data: QueryDict | None, site: Site | None) -> None:
         super().__init__(data)
-        self._warnings: list[str] = []
         sites = Site.objects.filter(devices__roles__contains=[GATEWAY_ROLE]).distinct()
         self.fields["site"].widget = SuggestingInput(sites.values_list("name", flat=True)[:SUGGESTIONS_MAX])
         self.fields["site"].initial = site and site.name
         tags = sorted({tag for tags in sites.values_list("tags", flat=True) for tag in tags})
-        _choose(self.fields["tag"], {"": "", **{tag: tag for tag in tags}})
+        choose(self.fields["tag"], {"": "", **{tag: tag for tag in tags}})
         if not tags:
             del self.fields["tag"]
         names = {name for each in _gateways(Q(site=site) if site else Q()) for name in network_prefixes(each)}
-        _choose(self.fields["networks"], {name: name for name in sorted(names)})
+        choose(self.fields["networks"], {name: name for name in sorted(names)})
         if site:
-            self.back = _security_tab(site)
+            self.back = security_tab(site)
 
     def function(self) -> Function:
         """Return what to add."""
@@ -89,11 +97,11 @@ class SecurityTask(ChangeForm):
         for gateway in self._chosen_gateways():
             own = [name for name in wanted if name in network_prefixes(gateway)]
             if lacking := [name for name in wanted if name not in own]:
-                self._warnings.append(f"{gateway} has no network {', '.join(lacking)}.")
+                self.warnings.append(f"{gateway} has no network {', '.join(lacking)}.")
             if own or not wanted:
                 insertion = Insertion(gateway, own, function, self.cleaned_data["on_failure"], taken)
                 edits += insertion.edits()
-                self._warnings += insertion.notices
+                self.warnings += insertion.notices
                 has_found = True
         if not has_found:
             raise InvalidInputError("networks", "None of these sites has one of these networks.")
@@ -110,71 +118,8 @@ class SecurityTask(ChangeForm):
         if len(gateways) > GATEWAYS_MAX:
             raise InvalidInputError("tag", f"One change covers at most {GATEWAYS_MAX} gateways.")
         if not tag:
-            self.back = self.origin or _security_tab(gateways[0].site)
+            self.back = self.origin or security_tab(gateways[0].site)
         return gateways
-
-    def apply(self, user: AnyUser, confirmed: str) -> Applied:
-        """Add the notices to the preview."""
-        applied = super().apply(user, confirmed)
-        applied.warnings = self._warnings + applied.warnings
-        return applied
-
-
-class BlockWebsitesForm(SecurityTask):
-    """Adds a URL filter."""
-
-    heading = "Block websites"
-    intro = (
-        "The gateway drops HTTP and HTTPS connections to these names and their subdomains. "
-        "It also blocks HTTP/3 for these networks, so that browsers use HTTPS."
-    )
-    steps = (Step("Websites", ["websites"]), _WHERE, _FAILURE)
-
-    websites = ListField(
-        widget=forms.Textarea({"rows": 4, "placeholder": "example.com", "spellcheck": "false"}),
-        max_length=100_000,
-        help_text="One name per line. Of a whole address, only the name counts.",
-    )
-
-    def clean_websites(self) -> list[str]:
-        """Return the host names."""
-        return list(dict.fromkeys(map(_host_of, self.cleaned_data["websites"])))
-
-    def function(self) -> Function:
-        """Return the filter."""
-        params = {"blocked": self.cleaned_data["websites"], "blocks_quic": True}
-        return Function("url_filter", "web-filter", "Blocked websites", params)
-
-
-class UnblockWebsitesForm(ChangeForm):
-    """Removes names from the URL filters of one site."""
-
-    heading = "Unblock websites"
-    always_previews = True
-    submit, confirm = SecurityTask.submit, SecurityTask.confirm
-    success, manual = SecurityTask.success, SecurityTask.manual
-    steps = (Step("Websites", ["websites", "others"]),)
-
-    websites = ChoicesField(())
-    others = ListField(label="Or enter names", required=False, help_text="As they were blocked.")
-
-    def __init__(self, data: QueryDict | None, site: Site | None) -> None:
-        super().__init__(data)
-        if site is None:
-            raise Http404("Open this page from a site's Security tab.")
-        self.back = _security_tab(site)
-        self._classifiers = list(devices_with_role(CLASSIFIER_ROLE).filter(site=site))
-        self._blocked = blocked_names(self._classifiers)
-        _choose(self.fields["websites"], {name: name for name in self._blocked[:SUGGESTIONS_MAX]})
-
-    def edits(self) -> list[Edit]:
-        """Return the edits of the site's chains."""
-        names = {*self.cleaned_data["websites"], *self.cleaned_data["others"]}
-        if not names:
-            raise InvalidInputError("websites", "Select a website.")
-        if unknown := names.difference(self._blocked):
-            raise InvalidInputError("others", f"{quoted(min(unknown))} is not blocked at this site.")
-        return list(unblocking_edits(self._classifiers, names))
 
 
 class IntrusionPreventionForm(SecurityTask):
@@ -185,24 +130,22 @@ class IntrusionPreventionForm(SecurityTask):
         "Suricata on the gateway inspects the traffic of these networks, and drops what matches a severe signature. "
         "Other matches are alerts. A public rule set needs several hundred MB of memory."
     )
-    steps = (Step("Signatures", ["rule_set", "drop_severity"]), _WHERE, _FAILURE)
+    steps = (Step("Signatures", ["rule_set", "drop_severity"]), WHERE, FAILURE)
 
     rule_set = forms.ChoiceField(help_text="Add others under Chains, Rule sets.")
-    drop_severity = forms.ChoiceField(
-        label="Drop",
-        choices=[
-            ("high", "High severity"),
-            ("medium", "High and medium severity"),
-            ("low", "All severities"),
-        ],
-    )
+    SEVERITIES: Final = {
+        "high": "High severity",
+        "medium": "High and medium severity",
+        "low": "All severities",
+    }
+    drop_severity = forms.ChoiceField(label="Drop", choices=list(SEVERITIES.items()))
 
     def __init__(self, data: QueryDict | None, site: Site | None) -> None:
         super().__init__(data, site)
         self._rule_sets = list(RuleSet.objects.order_by("name").values_list("name", flat=True))
         choices = {name: name for name in self._rule_sets}
         choices.setdefault(PUBLIC_RULES["name"], "Emerging Threats Open, downloaded daily")
-        _choose(self.fields["rule_set"], choices)
+        choose(self.fields["rule_set"], choices)
         self.fields["drop_severity"].initial = shipped_manifests()[IPS].checked({})["drop_severity"]
 
     def function(self) -> Function:
@@ -219,7 +162,8 @@ class IntrusionPreventionForm(SecurityTask):
         return [*([Edit("chains.rule_sets", None, dict(PUBLIC_RULES))] if is_new else []), *super().edits()]
 
 
-def _choose(field: forms.Field, choices: dict[str, str]) -> None:
+def choose(field: forms.Field, choices: dict[str, str]) -> None:
+    """Set the choices of a field."""
     assert isinstance(field, forms.ChoiceField)
     field.choices = list(choices.items())
 
@@ -229,45 +173,19 @@ def _gateways(selection: Q) -> list[Device]:
     return list(rows.select_related("site", "attachment_point").order_by("name")[: GATEWAYS_MAX + 1])
 
 
-def _security_tab(site: Site) -> str:
+def security_tab(site: Site) -> str:
+    """Return the address of a site's Security tab."""
     return f"{site.get_absolute_url()}security/"
 
 
-def _host_of(text: str) -> str:
-    """Return the host name in a name, a wildcard or a URL.
-
-    >>> _host_of("https://WWW.Example.com:8443/a?b"), _host_of("*.example.com.")
-    ('www.example.com', 'example.com')
-    """
-    host = re.split("[/:?#]", re.sub("^[a-zA-Z]+://", "", text))[0].removeprefix("*").strip(".")
-    try:
-        name = ascii_name(host).decode().lower()
-    except UnicodeError:
-        name = ""
-    if not _HOST.fullmatch(name):
-        raise forms.ValidationError(f"{quoted(text)} is not a name such as example.com.")
-    return name
-
-
-def _task_page(request: HttpRequest, form: Any) -> HttpResponse:
+def task_page(request: HttpRequest, form: Any, **arguments: Any) -> HttpResponse:
+    """Show a task for the site in the query string."""
     name = request.GET.get("site", "")
     site = Site.objects.filter(name=name).first() if name.isprintable() else None
-    return change_page(request, partial(form, site=site))
-
-
-@role_required(Role.ADMIN)
-def block_websites(request: HttpRequest) -> HttpResponse:
-    """Show the task; ``?site=`` preselects a site."""
-    return _task_page(request, BlockWebsitesForm)
-
-
-@role_required(Role.ADMIN)
-def unblock_websites(request: HttpRequest) -> HttpResponse:
-    """Show the task for ``?site=``."""
-    return _task_page(request, UnblockWebsitesForm)
+    return change_page(request, partial(form, site=site, **arguments))
 
 
 @role_required(Role.ADMIN)
 def intrusion_prevention(request: HttpRequest) -> HttpResponse:
     """Show the task; ``?site=`` preselects a site."""
-    return _task_page(request, IntrusionPreventionForm)
+    return task_page(request, IntrusionPreventionForm)

@@ -25,6 +25,7 @@ from apps.wan.agent.links.part import LinksPart, SiteRoutesPart
 from apps.wan.agent.proxy.part import ProxyPart
 from apps.wan.agent.qos.part import DuplicationPart, NamesPart, QueuesPart, SteeringPart
 from apps.wan.agent.reservations.part import ReservationReportsPart, ReservationsPart
+from apps.wan.agent.resolver.part import ListsPart, ViewsPart
 from apps.wan.agent.routing.part import BgpPart
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.agent.spreading.part import SpreadingPart
@@ -62,9 +63,11 @@ class Gateway:
     def __init__(self, context: RoleContext) -> None:
         self._state = state = GatewayState()
         self._context = Reporter(context, lambda: state.is_active)
+        self._lists = ListsPart(context, state)  # it needs the agent's own context to download
         context = self._context
+        views = ViewsPart(context, state)
         self._ports = ports_of(context)
-        self._tools = Tools(state, context.state_dir)
+        self._tools = Tools(state, context.state_dir, views.resolve)
         self._headquarters = HeadquartersPart(context, state)
         self._links = links = LinksPart(context, state, self._report_state)
         self._routes = SiteRoutesPart(links)
@@ -76,6 +79,8 @@ class Gateway:
         self._parts: tuple[Part, ...] = (
             standby,
             self._headquarters,
+            self._lists,
+            views,
             self._zones,
             FirewallPart(context, state),
             NetworksPart(context, state),
@@ -130,6 +135,9 @@ class Gateway:
             await self._ports.route(routed)
         for part in self._parts:
             await part.settle()
+        async with self._busy:
+            if self._lists.has_arrivals:
+                await self._reconcile(is_new=False)
         self.verify_applied()
 
     def verify_applied(self) -> None:

@@ -55,6 +55,7 @@ def _panel(
         lan = {
             name: value for name, value in lans[gateway.pk].items() if name not in ("reservations", "leases")
         }
+        lan["filters"] = [{"allowed": dict.fromkeys(each["allowed"], ())} for each in lan.get("filters", ())]
         active = gateway.standby.at_work if hasattr(gateway, "standby") else gateway
         questions[gateway] = Question(
             active,
@@ -69,6 +70,8 @@ def _panel(
             continue
         if answer.is_partial:
             unknown.append(f"{gateway} has more connections than it can list.")
+        if answer.lacks_list:
+            unknown.append(f"{gateway} does not have the block list yet, so its matches are not listed.")
         names = {each["address"]: each["name"] for each in LanStatus(gateway).leases()}
         for each in answer.ended:
             ends = (f"{names[one]} ({one})" if names.get(one) else one for one in (each.client, each.server))

@@ -18,6 +18,7 @@ SITE_PARTS: Final = (
     _part("WAN", "wan_tab:pair_details", 230),
     _part("LAN", "lan_tab:networks", 310),
     _part("LAN", "routing:routing", 350),
+    _part("Security", "dns_panel:dns_by_network", 415),
     _part("Security", "security:blocked_hosts", 420),
     _part("Security", "security:rules", 430),
     _part("Security", "security:inbound", 435),

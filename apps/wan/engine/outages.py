@@ -8,7 +8,7 @@ A gateway that runs reports that it receives no probes, at the latest when it re
 | only the branch | the headquarters was off |
 | only the headquarters | the branch's gateway was off. Until the branch is back, that is not known. |
 
-The time in which a gateway's pings show that its peer still forwards is no outage, whoever else reports it.
+The time in which a gateway's pings show that its peer still forwards is no outage, even if others report one.
 """
 
 from collections import Counter

@@ -14,7 +14,7 @@ from nfvportal.common.inputs.values import quoted
 
 TRUSTED, INTERNET_ONLY, ISOLATED = "trusted", "internet_only", "isolated"
 ZONES: Final = {TRUSTED: "trusted", INTERNET_ONLY: "Internet only", ISOLATED: "isolated"}
-MAX_RULES, MAX_SERVICES = 128, 16
+MAX_RULES, MAX_SERVICES, MAX_LISTS = 128, 16, 8
 # The denials of the zones' presets, by the name of their chain.
 PRESET_DENIALS: Final = {
     "isolated": "an isolated network opens no connections",
@@ -22,9 +22,11 @@ PRESET_DENIALS: Final = {
     "closed": "only trusted networks of the site reach this network",
     "gateway": "this network may use only DHCP, DNS and ping of the gateway",
     "blocked": "this host is blocked",
+    "names": "this host may resolve no names",
+    "resolver": "this network must use the gateway's resolver",
 }
 _WORDS: Final = ("any", "internet", "sites", "gateway")
-_NAMED: Final = re.compile(r"(zone|network|site):([a-z0-9][a-z0-9._-]{0,63})")
+_NAMED: Final = re.compile(r"(zone|network|site|list):([a-z0-9][a-z0-9._-]{0,63})")
 _RULE: Final = re.compile(r"(allow|deny)\s+(?:from\s+)?(\S+)\s+to\s+(\S+)(.*)")
 _WEBSITE: Final = re.compile(r"(https?://)?[\w*.-]*\.[^\W\d][\w-]+\.?(/.*)?")
 _WEBSITE_HINT: Final = "To block a website by its name, use Block websites on the site's Security tab."
@@ -32,7 +34,7 @@ _EXAMPLE: Final = "allow site:hq to network:cameras tcp:554"
 
 
 class Endpoint(NamedTuple):
-    """One side of a rule. ``kind`` is one of ``_WORDS``, or ``zone``, ``network``, ``site`` or ``prefix``."""
+    """One side of a rule. ``kind`` is one of ``_WORDS``, or ``zone``, ``network``, ``site``, ``list`` or ``prefix``."""
 
     kind: str
     value: str = ""
@@ -65,7 +67,7 @@ class ZoneRule:
         return str(replace(self, comment=""))
 
     def names(self, kind: str) -> set[str]:
-        """Return the networks or the sites that it refers to."""
+        """Return the networks, sites or lists that it refers to."""
         return {each.value for each in (self.source, self.destination) if each.kind == kind}
 
 
@@ -84,6 +86,8 @@ def parse_rule(field: str, value: object) -> ZoneRule:
         raise InvalidInputError(
             field, "gateway can only be a destination: its own connections are not filtered"
         )
+    if source.kind == destination.kind == "list":
+        raise InvalidInputError(field, "only one end can be a list: both would be on the Internet")
     services = parse_services(field, found[4], MAX_SERVICES)
     if len(comment := " ".join(comment.split())) > 200 or not comment.isprintable():
         raise InvalidInputError(field, "a comment must have at most 200 printable characters")
@@ -116,7 +120,8 @@ def _endpoint(field: str, text: str) -> Endpoint:
         if "%" not in text:
             return Endpoint("prefix", str(ip_network(text)))
     choices = (
-        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, an address, or a prefix without host bits"
+        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, list:NAME, "
+        "an address, or a prefix without host bits"
     )
     hint = f". {_WEBSITE_HINT}" if _WEBSITE.fullmatch(text[:256]) else ""
     raise InvalidInputError(field, f"{quoted(text)} must be {choices}{hint}")

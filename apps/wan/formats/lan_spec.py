@@ -34,9 +34,10 @@ from nfvportal.common.inputs.records import (
 )
 from nfvportal.common.inputs.services import ports_text
 from nfvportal.common.inputs.values import parse_mac
+from nfvportal.common.name_lists import NameFilter, parse_list_versions
 
 MAX_NETWORKS: Final = 16
-MAX_BLOCKED: Final = 256
+MAX_BLOCKED = MAX_FILTERS = 256
 MAX_HOSTS: Final = 2000
 MAX_OPTIONS = MAX_DOMAINS = MAX_SOURCES = 32
 # Of one gateway, including those that a headquarters has for its branches.
@@ -175,6 +176,8 @@ class LanSpec:
         leases: for a standby gateway, those of the active one.
         sites: the prefixes of each site that ``rules`` name. A site that no longer exists is missing.
         proxy_addresses: further addresses of the gateway, with which its TCP proxy uses every link.
+        filters: the live web filters of the site's chains.
+        lists: the digests of the block lists that those and ``rules`` name. One without entries is missing.
     """
 
     networks: Annotated[tuple[Network, ...], items(record(Network), 0, MAX_NETWORKS), OMIT] = ()
@@ -188,6 +191,8 @@ class LanSpec:
     counts_usage: Annotated[bool, flag_of, OMIT] = False
     helpers: Annotated[tuple[str, ...], items(choice(*HELPERS), 0, len(HELPERS)), OMIT] = ()
     blocked_hosts: Annotated[tuple[str, ...], items(parse_host, 0, MAX_BLOCKED), OMIT] = ()
+    filters: Annotated[tuple[NameFilter, ...], items(record(NameFilter), 0, MAX_FILTERS), OMIT] = ()
+    lists: Annotated[Mapping[str, str] | None, parse_list_versions, OMIT] = None
 
     @property
     def has_resolver(self) -> bool:
@@ -219,3 +224,4 @@ class EndedConnections:
 
     ended: Annotated[tuple[Ended, ...], items(record(Ended), 0, MAX_ENDED)]
     is_partial: Annotated[bool, flag_of]
+    lacks_list: Annotated[bool, flag_of, OMIT] = False

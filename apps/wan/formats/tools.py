@@ -6,7 +6,8 @@ from typing import Annotated, Final
 
 from nfvportal.common.checks import flag_of
 from nfvportal.common.inputs.config_text import interface_of
-from nfvportal.common.inputs.records import address, or_empty, pattern, whole, word
+from nfvportal.common.inputs.records import address, or_empty, pattern, text, whole, word
+from nfvportal.common.name_lists import parse_name
 
 MAX_CAPTURE_S, MAX_CAPTURE_BYTES, CAPTURE_PART_BYTES = 60, 4_000_000, 128_000
 # In each direction.
@@ -43,3 +44,21 @@ class Capture:
     host: Annotated[str, or_empty(address(4, 6))] = ""
     port: Annotated[int, whole(0, 65_535)] = 0
     has_payload: Annotated[bool, flag_of] = False
+
+
+@dataclass(frozen=True, slots=True)
+class HostLookup:
+    """A name to resolve as a host would get it."""
+
+    source: Annotated[str, address(4, 6)]
+    name: Annotated[str, parse_name]
+
+
+@dataclass(frozen=True, slots=True)
+class HostResolution:
+    """Its result. Without an address, ``entry`` has what blocks the name, and ``rule`` what limits the host."""
+
+    status: Annotated[str, text(20)]
+    first_address: Annotated[str, or_empty(address(4, 6))] = ""
+    entry: Annotated[str, text(1000)] = ""
+    rule: Annotated[str, text(200)] = ""

@@ -115,7 +115,7 @@ class GatewayPolicyForm(PolicyForm):
 
     def _selection(self, old: str | None, new: str | None) -> Edit:
         status = self._status
-        values = {"gateway": status.gateway.name, "zone_policy": new, "counts_usage": status.counts_usage}
+        values = {"gateway": status.gateway.name, "zone_policy": new}
         return Edit("wan.lan_settings", status.settings.pk, values, {"zone_policy": old})
 
 

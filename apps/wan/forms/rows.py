@@ -14,6 +14,8 @@ from apps.wan.models import LanNetwork
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.changes.fields import MAX_CHOICES, cells_of
 from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.lists.models import Kind
+from nfvportal.portal.lists.selectors import list_names
 from nfvportal.portal.web.pages.widgets import Cells, ChoicesField, Input, RowsField
 
 _ANY_CLASS: Final = Input("Class", [each.name for each in CLASSES])
@@ -36,6 +38,7 @@ def zone_rules() -> RowsField:
         "zone": ZONES,
         "network": networks,
         "site": Site.objects.values_list("name", flat=True)[:MAX_CHOICES],
+        "list": list_names(Kind.ADDRESSES),
     }
     ends = ["any", "internet", "sites", *(f"{kind}:{name}" for kind, each in names.items() for name in each)]
     return RowsField(

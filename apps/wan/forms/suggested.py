@@ -28,7 +28,7 @@ class BlockHostForm(ChangeForm):
         status = LanStatus(self._host.gateway)
         before = status.settings.blocked_hosts
         after = self._changed(before)
-        values = {"gateway": status.gateway.name, "blocked_hosts": after, "counts_usage": status.counts_usage}
+        values = {"gateway": status.gateway.name, "blocked_hosts": after}
         return [Edit("wan.lan_settings", status.settings.pk, values, {"blocked_hosts": before})]
 
     def _changed(self, blocked: list[str]) -> list[str]:

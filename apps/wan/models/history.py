@@ -123,6 +123,25 @@ class DeniedConnection(models.Model):
         return f"{self.source} to {self.destination} {self.service}"
 
 
+class BlockedName(models.Model):
+    """A host's queries for a name that the gateway's resolver has refused. ``reason`` has the entry and its list."""
+
+    gateway = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="+", db_index=False)
+    at = models.DateTimeField()
+    source = models.CharField(max_length=45)
+    destination = models.CharField(max_length=45)
+    website = models.CharField(max_length=253)
+    reason = models.CharField(max_length=400)
+    query_count = models.BigIntegerField()
+
+    class Meta:
+        ordering = ("-at", "-id")
+        indexes = [models.Index(fields=["gateway", "-at"], name="blocked_name_newest")]
+
+    def __str__(self) -> str:
+        return f"{self.source} asked for {self.website}"
+
+
 class ToolState(models.TextChoices):
     """How far a tool's run is."""
 

@@ -227,13 +227,14 @@ class LanSettings(models.Model):
 class KeptFirewall(models.Model):
     """What a gateway's firewall keeps of links and site pairs that are gone; see ``services/firewalls.py``.
 
-    ``uplinks`` always count. The other fields count while the gateway has no site pair.
+    ``uplinks`` and a headquarters' ``former_networks`` always count. The other fields count while it has no site pair.
     """
 
     gateway = models.OneToOneField(
         Device, on_delete=models.CASCADE, primary_key=True, related_name="kept_firewall"
     )
     uplinks = models.JSONField(default=list)
+    former_networks = models.JSONField(default=list)  # of its branches, oldest first
     closes_ports = models.BooleanField(default=False)
     inbound = models.JSONField(default=list)
     subnets = models.JSONField(default=list)

@@ -9,10 +9,10 @@ from django.template.defaultfilters import pluralize
 from django.utils import timezone
 
 from apps.wan.engine.zones import PRESET_DENIALS, rule_key, rules_of
-from apps.wan.models.history import DeniedConnection, LanHost
+from apps.wan.models.history import BlockedName, DeniedConnection, LanHost
 from apps.wan.selectors.lan import LanStatus
 from nfvportal.plugins import Cell, Drop, Finding, Period
-from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role
 from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.web.pages.durations import duration_text
 
@@ -29,11 +29,11 @@ def rule_hits(status: LanStatus) -> list[dict[str, Any]]:
     policy = status.settings.zone_policy
     numbered = [(at, rule.text) for at, rule in enumerate(rules_of(policy.rules if policy else ()), 1)]
     hits, rows = dict(status.report.rule_hits), []
-    presets = [
-        (None, text)
-        for name, text in PRESET_DENIALS.items()
-        if name != "blocked" or status.settings.blocked_hosts
-    ]
+    # Most sites never meet those of the resolver.
+    unused = {name for name in ("names", "resolver") if rule_key(PRESET_DENIALS[name]) not in hits}
+    if not status.settings.blocked_hosts:
+        unused.add("blocked")
+    presets = [(None, text) for name, text in PRESET_DENIALS.items() if name not in unused]
     for number, text in (*numbered, *presets):
         count, last_s = hits.pop(rule_key(text), (0, None))  # of equal rules, only the first is ever reached
         rows.append({"number": number, "rule": text, "hit_count": count, "last_hit_at_s": last_s})
@@ -46,11 +46,24 @@ def age_text(at_s: float) -> str:
 
 
 def site_drops(site: Site, user: AnyUser, addresses: Sequence[str]) -> list[Drop]:
-    """Return the newest connections that zones and their rules have denied."""
-    del user  # who may see the site may see these
-    entries = DeniedConnection.objects.filter(gateway__in=list(site.devices.values_list("pk", flat=True)))
-    entries = entries.filter(of_host(addresses)) if addresses else entries
-    return [
+    """Return the newest connections that zones and their rules have denied, and the names that were refused."""
+    gateways = Q(gateway__in=list(site.devices.values_list("pk", flat=True))) & (
+        of_host(addresses) if addresses else Q()
+    )
+    entries, shows_list = DeniedConnection.objects.filter(gateways), has_role(user, Role.VIEWER)
+    names = [
+        Drop(
+            each.at.timestamp(),
+            each.source,
+            each.destination,
+            "DNS",
+            each.query_count,
+            Cell("the gateway's resolver", detail=each.reason * shows_list),
+            each.website,
+        )
+        for each in BlockedName.objects.filter(gateways)[:ENTRIES_SHOWN]
+    ]
+    return names + [
         Drop(
             each.at.timestamp(),
             each.source,

@@ -5,12 +5,13 @@ from typing import Any
 
 from django.db.models import Q, QuerySet
 
-from apps.wan.engine.site_prefixes import containing
-from apps.wan.engine.zones import rules_of
+from apps.wan.engine.site_prefixes import containing, is_default_route
+from apps.wan.engine.zones import TRUSTED, rules_of
 from apps.wan.formats.lan_spec import is_mac
 from apps.wan.models import BgpNeighbour, LanNetwork, Reservation, SitePair, VirtualSubnet, WanLink
-from apps.wan.models.lan import LanSettings
-from nfvportal.plugins import PortUse
+from apps.wan.models.lan import LanSettings, ZonePolicy
+from nfvportal.plugins import ListUse, PortUse
+from nfvportal.portal.config.section import object_url
 from nfvportal.portal.inventory.models import Device, LinkKind
 from nfvportal.portal.inventory.selectors import links_of
 
@@ -83,6 +84,22 @@ def network_prefixes(gateway: Device) -> dict[str, list[str]]:
     return {row.name: row.prefixes for row in LanNetwork.objects.filter(gateway=gateway)}
 
 
+def resolver_addresses(gateway: Device) -> list[str]:
+    """Return the addresses at which a gateway resolves names."""
+    rows = LanNetwork.objects.filter(gateway=gateway).exclude(gateway__lan_settings__has_resolver=False)
+    return [each.partition("/")[0] for own in rows.values_list("address", "address6") for each in own if each]
+
+
+def list_uses(name: str) -> Iterator[ListUse]:
+    """Yield the zone policies whose rules name a block list."""
+    for policy in ZonePolicy.objects.filter(rules__icontains=f"list:{name}"):
+        if any(name in rule.names("list") for rule in rules_of(policy.rules)):
+            gateways = LanSettings.objects.filter(zone_policy=policy).values_list("gateway", flat=True)
+            yield ListUse(
+                f"the zone policy {policy}", object_url("wan.zone_policies", policy.pk), list(gateways)
+            )
+
+
 def home_prefixes(site_id: int) -> Iterator[str]:
     """Yield the networks, virtual subnets and learned prefixes of a site and its branches, and its remote prefixes."""
     gateways = set(Device.objects.filter(site=site_id).values_list("pk", flat=True))
@@ -114,6 +131,16 @@ def _source_prefixes(gateway: Device, kind: str, value: str) -> Iterator[str]:
     elif kind == "site" and value == gateway.site.name:
         yield from VirtualSubnet.objects.filter(pair__gateway_a=gateway).values_list("prefix", flat=True)
         yield from (prefix for prefixes in network_prefixes(gateway).values() for prefix in prefixes)
+    elif (kind, value) == ("zone", TRUSTED):  # a LAN that the system configures
+        subnets = VirtualSubnet.objects.filter(pair__gateway_a=gateway, origin=VirtualSubnet.USER)
+        served = (
+            SitePair.objects.filter(gateway_b=gateway).values_list("remote_prefixes", flat=True).distinct()
+        )
+        remote = {prefix for prefixes in served for prefix in prefixes if not is_default_route(prefix)}
+        named = [prefix for prefixes in network_prefixes(gateway).values() for prefix in prefixes]
+        for prefix in (*subnets.values_list("prefix", flat=True), *remote):
+            if not containing(prefix, named):
+                yield prefix
     elif kind == "network":
         networks = list(LanNetwork.objects.filter(gateway=gateway))
         for row in networks:

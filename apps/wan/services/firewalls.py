@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final
 
 from django.db.models import Q
 
@@ -14,6 +15,8 @@ from apps.wan.services.standbys import with_standbys_mark
 from apps.wan.specs.firewall import is_managed, pair_exceptions
 from apps.wan.specs.internet import effective_mode, is_internet_link
 from nfvportal.portal.inventory.models import Link
+
+MAX_FORMER_NETWORKS: Final = 10_000
 
 
 def uplinks_keep(links: Iterable[Link]) -> None:
@@ -28,6 +31,17 @@ def uplinks_keep(links: Iterable[Link]) -> None:
     KeptFirewall.objects.bulk_create(
         rows, update_conflicts=True, unique_fields=["gateway"], update_fields=["uplinks"]
     )
+
+
+def former_networks_keep(lost: Iterable[tuple[int, str]]) -> None:
+    """Remember networks that branches have lost, each with its headquarters: its default route would now take them."""
+    prefixes: defaultdict[int, list[str]] = defaultdict(list)
+    for hub, prefix in sorted(lost):
+        prefixes[hub].append(prefix)
+    for hub, added in prefixes.items():
+        row, _ = KeptFirewall.objects.select_for_update().get_or_create(gateway_id=hub)
+        row.former_networks = list(dict.fromkeys([*row.former_networks, *added]))[-MAX_FORMER_NETWORKS:]
+        row.save(update_fields=["former_networks"])
 
 
 def firewalls_keep(pairs: Sequence[SitePair]) -> None:

@@ -140,6 +140,8 @@ def _denying_gateways(row: LanRow, changed: list[str]) -> list[int]:
         return list(row.users.values_list("gateway", flat=True))
     if isinstance(row, LanSettings) and any(getattr(row, name) for name in _DENYING if name in changed):
         return [row.gateway_id]
+    if isinstance(row, LanNetwork) and {"name", "address", "interface", "vlan"} & set(changed):
+        return [row.gateway_id] if LanSettings.objects.filter(gateway=row.gateway_id).exists() else []
     return []
 
 

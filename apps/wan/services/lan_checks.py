@@ -14,7 +14,7 @@ from apps.wan.engine import lan_values as values
 from apps.wan.engine.dhcp_options import check_option
 from apps.wan.engine.internet_policy import MAX_INBOUND, parse_inbound
 from apps.wan.engine.site_prefixes import containing
-from apps.wan.engine.zones import MAX_RULES, ZONES, ZoneRule, is_comment, parse_rule, rules_of
+from apps.wan.engine.zones import MAX_LISTS, MAX_RULES, ZONES, ZoneRule, is_comment, parse_rule, rules_of
 from apps.wan.formats.gateway_spec import parse_unicast
 from apps.wan.formats.lan_spec import (
     HELPERS,
@@ -40,6 +40,8 @@ from nfvportal.common.inputs.values import parse_mac, parse_port_ranges, quoted
 from nfvportal.plugins import PortUse
 from nfvportal.portal.inventory.models import Link, Site
 from nfvportal.portal.inventory.ports import ports_check
+from nfvportal.portal.lists.models import Kind
+from nfvportal.portal.lists.selectors import lists_check
 
 
 def network_clean(row: LanNetwork) -> None:
@@ -162,6 +164,9 @@ def policy_clean(row: ZonePolicy) -> None:
     if unknown := named.difference(Site.objects.filter(name__in=named).values_list("name", flat=True)):
         number = next(at for at, rule in enumerate(rules, 1) if min(unknown) in rule.names("site"))
         raise InvalidInputError("rules", f"rule {number}: there is no site {quoted(min(unknown))}")
+    lists = {name for rule in rules for name in rule.names("list")}
+    list_of("rules", sorted(lists), 0, MAX_LISTS, "different block lists")
+    lists_check("rules", lists, Kind.ADDRESSES)
     row.rules = lines
 
 

@@ -12,7 +12,7 @@ from django.db import transaction
 from django.utils import timezone
 
 from apps.wan.engine.zones import MAX_RULES
-from apps.wan.models.history import BusiestHost, DeniedConnection, LanHost
+from apps.wan.models.history import BlockedName, BusiestHost, DeniedConnection, LanHost
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, UsageHour
 from apps.wan.services.reports import MAX_AT_S, moment_of
 from apps.wan.services.rows import DeviceBatches, DeviceRows, device_rows
@@ -69,6 +69,17 @@ DENIED: Final = Batch(
     },
     {},
 )
+BLOCKED: Final = Batch(
+    "blocked",
+    {
+        "at_s": _AT_S,
+        **dict.fromkeys(("source", "destination"), _is_address),
+        "website": text(re.compile("[!-~]{1,253}")),
+        "reason": text(re.compile("[ -~]{1,400}")),
+        "hit_count": _COUNT,
+    },
+    {},
+)
 
 
 class Sighting(NamedTuple):
@@ -90,7 +101,7 @@ def counting_gateways(gateway_ids: Collection[int]) -> set[int]:
 
 @transaction.atomic(savepoint=False)
 def host_reports_ingest(batches: DeviceBatches) -> None:
-    """Take the hosts, the busiest hosts, the hits and the denied connections of existing gateways."""
+    """Take the hosts, the busiest hosts, the hits, the denied connections and the blocked names of gateways."""
     reports = rows_lock(LanReport.objects.only("rule_hits"), {pk for pk, _ in batches})
     counting = counting_gateways(reports.keys())
 
@@ -110,6 +121,13 @@ def host_reports_ingest(batches: DeviceBatches) -> None:
             source=row["source"], destination=row["destination"], service=row["service"], packet_count=row["hit_count"],
         )
         for pk, row in rows(DENIED, "denied_by", counting)
+    )  # fmt: skip
+    BlockedName.objects.bulk_create(
+        BlockedName(
+            gateway_id=pk, at=moment_of(row["at_s"]), source=row["source"], destination=row["destination"],
+            website=row["website"], reason=row["reason"], query_count=row["hit_count"],
+        )
+        for pk, row in rows(BLOCKED, "website", counting)
     )  # fmt: skip
 
 
@@ -205,7 +223,7 @@ def _hits_add(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
 def host_records_delete(gateway_id: int) -> None:
     """Delete all that is known of a site's hosts."""
     LanReport.objects.filter(gateway=gateway_id).update(usage={}, usage_at=None)
-    for table in (UsageHour, LanHost, BusiestHost, DeniedConnection):
+    for table in (UsageHour, LanHost, BusiestHost, DeniedConnection, BlockedName):
         table.objects.filter(gateway=gateway_id).delete()
 
 
@@ -218,6 +236,7 @@ def host_records_prune() -> None:
         (LanHost, "seen_at"),
         (BusiestHost, "minute"),
         (DeniedConnection, "at"),
+        (BlockedName, "at"),
     ):
         rows_delete(table.objects.filter(**{f"{column}__lt": limit}))
     UsageHour.objects.filter(hour__lt=now - timedelta(days=1)).exclude(destinations={}).update(

@@ -15,7 +15,12 @@ from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, MAX_RANK
 from apps.wan.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.models.internet import INTERNET_FIELDS
 from apps.wan.services.announcements import announce_pair, announce_removed
-from apps.wan.services.firewalls import firewalls_keep, other_branches_mark, uplinks_keep
+from apps.wan.services.firewalls import (
+    firewalls_keep,
+    former_networks_keep,
+    other_branches_mark,
+    uplinks_keep,
+)
 from apps.wan.services.former_links import links_join, links_remember
 from apps.wan.services.internet import internet_clean
 from apps.wan.services.maps import map_follow
@@ -40,6 +45,7 @@ from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.inventory.ports import ports_check
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.site_networks import denials_checked
 
 EDITABLE = (
     *("name", "gateway_a", "gateway_b", "remote_prefixes", "headquarters_rank"),
@@ -107,8 +113,12 @@ def _pair_save(
         subnets = _join(pair, subnets, others[0])
     subnets = with_automatic(pair, subnets, links, subnets_of(stored, is_automatic=True) if stored else ())
     _ports_check(pair, set(links) - {row.link for row in stored.links.all()} if stored else set(links))
-    _row_save(pair, stored, links, subnets)
-    _parts_save(pair, stored, links, subnets)
+    is_renumbered = stored and {each.prefix for each in subnets} != {
+        each.prefix for each in stored.subnets.all()
+    }
+    with denials_checked([pair.gateway_a_id] if is_renumbered else []):
+        _row_save(pair, stored, links, subnets)
+        _parts_save(pair, stored, links, subnets)
     saved = described_pairs().get(pk=pair.pk)
     after = pair_fields(saved)
     if before != after:
@@ -122,7 +132,9 @@ def _pair_save(
     defer(_affected_mark, ends)
     if not stored or _routed(stored) != _routed(saved):  # it takes the lock of all sites
         defer(site_routes_refresh, [end.gateway_id for end in ends])
-        defer(other_branches_mark, _networks(saved) ^ (_networks(stored) if stored else set()))
+        earlier = _networks(stored) if stored else set()
+        former_networks_keep(earlier - _networks(saved))
+        defer(other_branches_mark, _networks(saved) ^ earlier)
     return saved
 
 
@@ -263,6 +275,7 @@ def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
         announce_removed(pair.name)
     firewalls_keep(pairs)
     networks = [each for pair in pairs for each in _networks(pair)]
+    former_networks_keep(networks)
     SitePair.objects.filter(pk__in=[pair.pk for pair in pairs]).delete()
     defer(other_branches_mark, networks)
     defer(_affected_mark, ends)

@@ -174,7 +174,7 @@ _BY_COLUMN: dict[str, _Ingest] = {
     "wan_link": partial(_one_by_one, subflow_links_ingest),
     "leases": site_reports_ingest,
     "destinations": site_reports_ingest,
-    **dict.fromkeys(("host_mac", "busy_host", "rule_key", "denied_by"), host_reports_ingest),
+    **dict.fromkeys(("host_mac", "busy_host", "rule_key", "denied_by", "website"), host_reports_ingest),
     "cpu_percent": load_ingest,
     "down_bps": rates_ingest,
 }

@@ -36,6 +36,13 @@ def inherited_firewall(
     return pair_exceptions(own), is_managed(own)
 
 
+def _still_lost(networks: Collection[str], served: Iterable[SitePair], inbound: Iterable[str]) -> list[str]:
+    """Return the former networks of branches that no branch has again, and that no exception places at a provider."""
+    current = {subnet.prefix for pair in served for subnet in pair.subnets.all()} if networks else set()
+    outside = [each for each in inbound if "/" in each and not is_default_route(each)]
+    return sorted(each for each in networks if each not in current and not containing(each, outside))
+
+
 class FirewallSpecs:
     """The firewalls of some gateways, read in a constant number of queries.
 
@@ -64,13 +71,15 @@ class FirewallSpecs:
         }
         has_branches = len({pair.gateway_a_id for pair in served}) > 1
         former = None if pairs else kept
+        rejected = former.rejected_prefixes if former else self._other_branches(gateway_id)
+        lost = _still_lost(kept.former_networks, served, inbound) if kept else []
         return FirewallSpec(
             inbound=parse_inbound("inbound_exceptions", inbound, MAX_ROUTED),
             closes_ports=closes_ports,
             former_uplinks=tuple(kept.uplinks if kept else ()),
             former_subnets=tuple(former.subnets if former else ()),
             served_prefixes=tuple(sorted(remote)),
-            rejected_prefixes=tuple(former.rejected_prefixes if former else self._other_branches(gateway_id)),
+            rejected_prefixes=(*rejected, *lost),
             separates_branches=has_branches and not self._routing.connects_branches(gateway_id),
         )
 

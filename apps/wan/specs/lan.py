@@ -25,6 +25,8 @@ from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.models import BgpNeighbour, SitePair, VirtualSubnet
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, LanSettings, PortForward
 from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.site_networks import name_filters
+from nfvportal.portal.lists.selectors import current_digests
 
 
 def counts_usage(settings: LanSettings | None, *, has_networks: bool) -> bool:
@@ -95,6 +97,11 @@ class LanSpecs:
             {name for rules in self._rules.values() for each in rules for name in each.names("site")}
         )
         served = [pk for pk in gateway_ids if networks.get(pk)]
+        self._filters = name_filters({pk: {row.name: row.prefixes for row in networks[pk]} for pk in served})
+        named = {name for rules in self._rules.values() for each in rules for name in each.names("list")}
+        self._digests = current_digests(
+            named | {name for own in self._filters.values() for each in own for name in each.lists}
+        )
         self._reservations: defaultdict[int, list[Host]] = defaultdict(list)
         for row in DhcpReservation.objects.filter(gateway__in=served):
             self._reservations[row.gateway_id].append(Host(row.mac, row.address, row.name))
@@ -138,6 +145,10 @@ class LanSpecs:
         rules = self._rules[row.zone_policy_id] if row and row.zone_policy_id else ()
         named = {name for each in rules for name in each.names("site")}
         leases = self._leases.get(gateway_id, ()) if is_standby else ()
+        filters = tuple(self._filters.get(gateway_id, ())) if row is None or row.has_resolver else ()
+        lists = {name for each in rules for name in each.names("list")}.union(
+            *(each.lists for each in filters)
+        )
         return LanSpec(
             networks=tuple(map(_network, networks)),
             reservations=reserved,
@@ -154,6 +165,8 @@ class LanSpecs:
             counts_usage=counts_usage(row, has_networks=bool(networks)),
             helpers=tuple(sorted(set(row.connection_helpers))) if row else (),
             blocked_hosts=tuple(row.blocked_hosts) if row else (),
+            filters=filters,
+            lists={name: self._digests[name] for name in sorted(lists & self._digests.keys())} or None,
         )
 
 

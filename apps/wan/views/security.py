@@ -16,6 +16,7 @@ from apps.wan.specs.firewall import inherited_firewall
 from apps.wan.views.gateway_panels import GatewayPanels, gateway_panels, status_row
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.lists.selectors import empty_lists
 
 PRESETS: Final = (
     "Without a matching rule, trusted networks reach everything, Internet-only networks the Internet, and isolated "
@@ -87,6 +88,8 @@ def _remark(own: GatewayPanels, rule: ZoneRule, sites: set[str]) -> str:
     if missing := rule.names("site") - sites:
         effect = "applies to all sites" if rule.action == "deny" else "has no effect"
         return f"There is no site {min(missing)}, so this rule {effect}."
+    if empty := empty_lists(rule.names("list")):
+        return f"No effect: the list {empty[0]} has no entries yet."
     return rule.comment
 
 

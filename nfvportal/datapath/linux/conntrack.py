@@ -1,4 +1,4 @@
-"""Lists conntrack entries, and deletes those of IPv4, by netlink. Source: linux/netfilter/nfnetlink_conntrack.h."""
+"""Lists and deletes conntrack entries by netlink. Source: linux/netfilter/nfnetlink_conntrack.h."""
 
 import socket
 from collections.abc import Iterable, Iterator
@@ -11,7 +11,13 @@ from nfvportal.datapath.linux.netfilter import (
     NESTED,
     netfilter_socket,
 )
-from nfvportal.datapath.linux.netlink import NLM_DUMP, iter_attributes, pack_attribute, pack_message
+from nfvportal.datapath.linux.netlink import (
+    NLM_DUMP,
+    family_of,
+    iter_attributes,
+    pack_attribute,
+    pack_message,
+)
 from nfvportal.datapath.linux.nft_state import responses
 from nfvportal.datapath.linux.sysctls import read_sysctl
 
@@ -19,7 +25,6 @@ GET_CONNECTION: Final = 0x101
 ORIGINAL, REPLY, STATUS, PROTOCOL_INFO, TIMEOUT = 1, 2, 3, 4, 7
 SEEN_REPLY, SOURCE_NAT, DESTINATION_NAT = 0x2, 0x10, 0x20
 TCP_ESTABLISHED: Final = 3
-_HEADER: Final = bytes([socket.AF_INET, 0, 0, 0])
 
 
 class Flow(NamedTuple):
@@ -68,8 +73,9 @@ def forget(entries: Iterable[Connection]) -> None:
     """Delete entries. One that has expired meanwhile is no error."""
     with netfilter_socket() as opened:
         for entry in entries:
+            header = bytes([family_of(entry.original.source), 0, 0, 0])
             opened.send(
-                pack_message(DELETE_CONNECTION, 0, _HEADER + pack_attribute(ORIGINAL | NESTED, entry.key))
+                pack_message(DELETE_CONNECTION, 0, header + pack_attribute(ORIGINAL | NESTED, entry.key))
             )
 
 

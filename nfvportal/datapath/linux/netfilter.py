@@ -52,7 +52,7 @@ def netfilter_socket() -> socket.socket:
     return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, NETLINK_NETFILTER)
 
 
-def log_socket(group: int) -> socket.socket:
+def log_socket(group: int, copied_bytes: int = HEADERS_BYTES) -> socket.socket:
     """Return a socket that receives the packets of an NFLOG group without delay.
 
     Raises:
@@ -61,7 +61,7 @@ def log_socket(group: int) -> socket.socket:
     opened = netfilter_socket()
     settings = (
         pack_attribute(CONFIG_COMMAND, bytes([COMMAND_BIND]))
-        + pack_attribute(CONFIG_MODE, struct.pack("!IBx", HEADERS_BYTES, COPY_PACKET))
+        + pack_attribute(CONFIG_MODE, struct.pack("!IBx", copied_bytes, COPY_PACKET))
         + pack_attribute(CONFIG_THRESHOLD, struct.pack("!I", 1))
     )
     try:

@@ -5,6 +5,7 @@ Addresses and symbolic constants become integers, interfaces are their names, an
 
 import operator
 import re
+import socket
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -88,6 +89,8 @@ class Expressions:
         if op in _ORDER:
             return bool(_ORDER[op](value, self.value(right)))
         if (elements := self._elements(right)) is not None:
+            if _is_address(left):
+                elements = self._candidates(elements, value)
             return any(_covers(_key_of(each), value) for each in elements) == (op != "!=")
         if op in ("in", "!") and isinstance(value, int):
             return bool(value & self.value(right)) == (op == "in")
@@ -160,6 +163,12 @@ class Expressions:
             return expression["set"] if isinstance(expression["set"], list) else [expression["set"]]
         return None
 
+    def _candidates(self, elements: list[Any], address: int) -> list[Any]:
+        """Leave out the other single addresses by their text: a block list has too many to parse."""
+        family, size = (socket.AF_INET, 4) if self._state.packet.version == 4 else (socket.AF_INET6, 16)
+        text = socket.inet_ntop(family, address.to_bytes(size))
+        return [each for each in elements if not isinstance(each, str) or each in (text, "*")]
+
     def _header(self, packet: Packet, protocol: str, name: str) -> int:
         """nft leaves out the protocol check that a header field implies, so it is made here."""
         ports = {"sport": packet.source_port, "dport": packet.destination_port}
@@ -213,6 +222,13 @@ class Expressions:
         if body.get("dir") == "original" and key in ("proto-src", "proto-dst"):
             return self._header(state.original, "th", "sport" if key == "proto-src" else "dport")
         raise UnknownError(f"ct {key}")
+
+
+def _is_address(expression: Mapping[str, Any]) -> bool:
+    """Whether an expression is one of the packet's IP addresses, or a masked one."""
+    masked = expression.get("&", [expression])[0]
+    header = masked.get("payload", {}) if isinstance(masked, dict) else {}
+    return header.get("protocol") in _VERSIONS and header.get("field") in ("saddr", "daddr")
 
 
 def _key_of(element: Any) -> Any:

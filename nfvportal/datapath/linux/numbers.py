@@ -104,6 +104,7 @@ FILTER_PRIORITY: Final = _one("Attachment points: tc filters", "filter priority"
 FILTER_HANDLES: Final = _block("Attachment points: tc filters", "filter handle", 0x4E460000, 16)
 SUBFLOW_LOG_GROUP: Final = _one("Subflow reports", "log group", 20_038)
 PROXY_LOG_GROUP: Final = _one("TCP proxy: delayed handshakes", "log group", 20_039)
+RESOLVER_LOG_GROUP: Final = _one("Resolver: blocked names", "log group", 20_040)
 DELETION_GROUP: Final = _one(
     "Chain servers: interfaces while they are deleted", "interface group", 0x6E667664
 )
@@ -127,6 +128,7 @@ INTERNET_STEERING: Final = _hook("Internet access: select the exit", "prerouting
 PROXY_INTERCEPTION: Final = _hook("TCP proxy: intercept", "prerouting", -150)
 CLASS_STEERING: Final = _hook("QoS steering", "prerouting", -149)
 FORWARD_HELPERS: Final = _hook("Connection helpers of port forwards", "prerouting", -148)
+RESOLVER_REDIRECTION: Final = _hook("Zones: lead DNS to a network's view", "prerouting", -98, "nat")
 PORT_FORWARDING: Final = _hook("Port forwards", "prerouting", -97, "nat")
 DNS_REDIRECTION: Final = _hook("Internet access: replace a failed resolver", "prerouting", -96, "nat")
 AFTER_DNAT: Final = _hook("Internet access: connections redirected into the site", "prerouting", -95)
@@ -163,11 +165,16 @@ PROXY_HANDSHAKES: Final = _hook("TCP proxy: delay handshakes", "output", -310, "
 VRRP_OUTPUT: Final = _hook("Standby: copy VRRP into the tunnel", "output", -305)
 REPLY_STEERING: Final = _hook("Internet access: the gateway's own replies", "output", -151, "route")
 RESERVATION_PROBES: Final = _hook("Reservations: replies to probes", "output", -150)
+RESERVATION_OUTPUT: Final = _hook(
+    "Reservations: classify connections between branches", "output", -149, "route"
+)
 ZONES_OUTPUT: Final = _hook("Zones", "output", -13)
 P4_OUTPUT: Final = _hook("P4 switch: protect its control port", "output", -12)
 GUARD_ZONES_OUTPUT: Final = _hook("Guard: zones", "output", -11)
 BLOCK_OUTPUT: Final = _hook("Block rules", "output", -10)
+GUARD_RESERVATIONS_OUTPUT: Final = _hook("Guard: reservations that require encryption", "output", 3)
 FIREWALL_OUTPUT: Final = _hook("Firewall", "output", 5)
+RESOLVER_LOG: Final = _hook("Resolver: blocked names", "output", 110)
 USAGE_OUTPUT: Final = _hook("Usage: proxied downloads", "output", 120)
 
 CLASS_QUEUEING: Final = _hook("QoS: select the queue", "postrouting", -150)

@@ -1,6 +1,6 @@
 """Finds the site of an address, from the inventory's interfaces and the networks that apps know."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import lru_cache
 from ipaddress import IPv4Network, IPv6Network, ip_address, ip_network
@@ -8,6 +8,7 @@ from pkgutil import resolve_name
 from typing import NamedTuple
 
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.name_lists import NameFilter
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.inventory.models import Device, Interface
 
@@ -90,6 +91,21 @@ def denials_checked(device_ids: Collection[int]) -> Iterator[None]:
         device, prefix, function = min(added)
         limit = f"At {device}, {function} translates {prefix} before this could deny it."
         raise InvalidInputError("", f"{limit} Name a network or MAC address instead.")
+
+
+def resolver_addresses(device: Device) -> list[str]:
+    """Return the addresses at which a device resolves names for its networks."""
+    apps = (app for app in (*registry().manifests, *registry().dormant) if app.resolver_addresses)
+    return [each for app in apps for each in resolve_name(app.resolver_addresses)(device)]
+
+
+def name_filters(networks: Mapping[int, Mapping[str, Sequence[str]]]) -> dict[int, list[NameFilter]]:
+    """Return the live web filters of some gateways. ``networks``: gateway -> name -> prefixes."""
+    found: dict[int, list[NameFilter]] = {}
+    for app in (app for app in (*registry().manifests, *registry().dormant) if app.name_filters and networks):
+        for gateway_id, each in resolve_name(app.name_filters)(networks):
+            found.setdefault(gateway_id, []).append(each)
+    return found
 
 
 def records_hosts(device: Device) -> bool:

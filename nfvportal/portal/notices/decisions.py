@@ -3,7 +3,7 @@
 | a recipient that | is told |
 |---|---|
 | knows nothing of it yet | ``opened``, its delay after an alarm that it wants first opened, be it on and off since |
-| only wants what nobody takes | nothing new while somebody has taken any of the alarms |
+| wants only unacknowledged alarms | nothing of an alarm while one that is at least as severe is acknowledged |
 | knows of it | ``grown``, when it became critical, or, at most every few minutes, when others feel it too |
 | knows of it, and it is closed | ``over`` |
 
@@ -24,6 +24,7 @@ from django.utils import timezone
 
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.alarms.sites import sites_by_alarm
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.jobs.each import for_each
 from nfvportal.portal.notices.models import Notice, Recipient, Severity, Silence, What, is_among
@@ -39,7 +40,7 @@ class Situation:
 
     Args:
         alarms: the open ones that the recipient wants and that are not silent.
-        takers: who has taken any alarm of the incident, be it over: they look after its cause.
+        takers: the users whose acknowledgement covers the most severe of them; see ``takers_of``.
     """
 
     incident: Incident
@@ -67,6 +68,7 @@ def notices_write() -> int:
             Alarm.objects.filter(incident__in=ongoing, kind__in=KINDS).defer("memory").order_by("id")
         ):
             alarms[alarm.incident_id].append(alarm)
+        felt_at = sites_by_alarm([alarm for own in alarms.values() for alarm in own if alarm.is_open])
         silences = Silence.objects.during(now, now)
         places = {pk: title or name for pk, name, title in Site.objects.values_list("pk", "name", "title")}
         # In their order, so that the newest stays.
@@ -74,15 +76,17 @@ def notices_write() -> int:
         last = {(notice.recipient_id, notice.incident_id): notice for notice in told}
 
         def decide(recipient: Recipient, incident: Incident) -> Notice | None:
+            own = alarms[incident.pk]
+            takers = {severity: takers_of(own, severity) for severity in Severity.values}
             heard = [
                 alarm
-                for alarm in alarms[incident.pk]
+                for alarm in own
                 if alarm.is_open
-                and wants(recipient, sites[recipient], alarm)
-                and not any(row.covers(alarm) for row in silences)
+                and wants(recipient, sites[recipient], alarm.kind, felt_at[alarm.pk])
+                and not any(row.covers(alarm.kind, felt_at[alarm.pk]) for row in silences)
+                and not (recipient.only_untaken and takers[KINDS[alarm.kind].severity])
             ]
-            takers = {alarm.taken_by for alarm in alarms[incident.pk] if alarm.taken_by}
-            situation = Situation(incident, heard, takers, places)
+            situation = Situation(incident, heard, takers[severity_of(heard)], places)
             known = last.get((recipient.pk, incident.pk))
             what = what_to_tell(recipient, situation, known, now)
             return _notice(recipient, situation, known, what, now) if what else None
@@ -98,11 +102,20 @@ def notices_write() -> int:
     return len(written)
 
 
-def wants(recipient: Recipient, sites: Collection[int], alarm: Alarm) -> bool:
+def takers_of(alarms: Sequence[Alarm], severity: str) -> set[str]:
+    """Return the users who have acknowledged an alarm that is at least this severe, even a closed one."""
+    counted = (each for each in alarms if _is_at_least(each.kind, severity))
+    return {each.taken_by for each in counted if each.taken_by}
+
+
+def wants(recipient: Recipient, sites: Collection[int], kind: str, felt_at: set[int]) -> bool:
     """Whether a recipient wants to hear of an alarm; no sites are all, and what belongs to none."""
-    is_bad_enough = recipient.severity == Severity.WARNING or KINDS[alarm.kind].severity == "critical"
-    is_near = not sites or not alarm.felt_at.isdisjoint(sites)
-    return is_bad_enough and is_near and is_among(alarm.kind, recipient.kinds)
+    is_near = not sites or not felt_at.isdisjoint(sites)
+    return _is_at_least(kind, recipient.severity) and is_near and is_among(kind, recipient.kinds)
+
+
+def _is_at_least(kind: str, severity: str) -> bool:
+    return severity == Severity.WARNING or KINDS[kind].severity == "critical"
 
 
 def what_to_tell(
@@ -117,7 +130,7 @@ def what_to_tell(
         return None
     if situation.incident.closed_at is not None:
         return What.OVER if last is not None and last.what != What.OVER else None
-    if not situation.alarms or (situation.takers and recipient.only_untaken):
+    if not situation.alarms:
         return None
     if last is None:
         opened_at_s = min(first_opened_s(alarm, situation.incident) for alarm in situation.alarms)

@@ -17,7 +17,7 @@ from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.fields import LostSecret, SealedJSONField
 from nfvportal.portal.alarms.kinds import KINDS
-from nfvportal.portal.alarms.models import Alarm, Incident
+from nfvportal.portal.alarms.models import Incident
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.inventory.validators import validate_name
 from nfvportal.portal.notices.recurrence import PERIODS, REPEATS, occurrences, recurrence_text
@@ -232,9 +232,9 @@ class Silence(models.Model):
         kinds = [] if _kinds_problem(self.kinds) else self.kinds
         return [KINDS[kind].title if kind in KINDS else kind for kind in kinds]
 
-    def covers(self, alarm: Alarm) -> bool:
-        """Whether an alarm is silent, if the silence is now."""
-        return self.applies_at(alarm.felt_at) and is_among(alarm.kind, self.kinds)
+    def covers(self, kind: str, site_ids: Collection[int]) -> bool:
+        """Whether an alarm of this kind and these sites is silent, if the silence is now."""
+        return self.applies_at(site_ids) and is_among(kind, self.kinds)
 
 
 class What(models.TextChoices):

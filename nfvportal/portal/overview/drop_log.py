@@ -1,23 +1,22 @@
 """One log of what the firewalls and network functions of all apps have dropped at a site."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
+from urllib.parse import urlencode
 
 from django.http import HttpRequest
 
 from nfvportal.plugins import Cell, Drop, SitePanel
 from nfvportal.plugins.registry import registry
-from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.accounts.access import AnyUser, Role, has_role
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.inventory.site_networks import records_hosts
 from nfvportal.portal.overview.contributions import contribution, expect
 
 ENTRIES_SHOWN: Final = 50
 COLUMNS: Final = ("Last", "Source", "Destination", "Service", "Packets", "Dropped by")
-NOTE: Final = (
-    "A chain's drops are sampled, and kept for a day. Drops by the firewall towards providers are not listed."
-)
+NOTE: Final = "A sample, up to a minute late. Drops by the firewall towards providers are not listed."
 
 
 def site_part(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
@@ -38,23 +37,41 @@ def drop_log(title: str, site: Site, user: AnyUser, addresses: Sequence[str] = (
     rows = [
         [
             Cell("", at_s=each.at_s),
-            *(hosts.get(end, Cell(end)) for end in (each.source, each.destination)),
+            hosts.get(each.source, Cell(each.source)),
+            _destination(each, hosts),
             Cell(each.service),
             Cell(f"{each.packet_count:,}"),
             each.cause,
         ]
         for each in shown
     ]
+    has_actions = any(each.website for each in shown) and has_role(user, Role.ADMIN)
+    for row, each in zip(rows, shown, strict=True) if has_actions else ():
+        row.append(_allow_link(site, each))
     is_recorded = bool(rows) or all(map(records_hosts, site.devices.only("roles")[:ENTRIES_SHOWN]))
     failed = ", ".join(name for name, own in results.items() if own is None)
     return SitePanel(
         title,
-        COLUMNS,
+        (*COLUMNS, "Actions") if has_actions else COLUMNS,
         rows,
         "No dropped connections." if is_recorded else "Drops are logged only while usage is recorded.",
         note=f"The newest {ENTRIES_SHOWN}. {NOTE}" if len(shown) == ENTRIES_SHOWN else NOTE,
         warning=failed and f"{failed} failed to list its drops. See the web process's log.",
     )
+
+
+def _destination(drop: Drop, hosts: Mapping[str, Cell]) -> Cell:
+    if drop.website:
+        return Cell(drop.website, detail=drop.destination)
+    return hosts.get(drop.destination, Cell(drop.destination))
+
+
+def _allow_link(site: Site, drop: Drop) -> Cell:
+    page = next((app.allow_website for app in registry().apps.values() if app.allow_website), "")
+    if not (page and drop.website):
+        return Cell("")
+    query = urlencode({"site": site.name, "website": drop.website, "source": drop.source})
+    return Cell("Allow", f"{page}?{query}")
 
 
 def _drops(result: Sequence[object]) -> list[Drop]:

@@ -6,7 +6,7 @@ import { isSame } from "./model.js";
 
 /**
  * @typedef {{field: string, words: string}} Problem
- * @typedef {{networks: Record<string, string[]> | null, rule_sets: string[]}} Choices
+ * @typedef {{networks: Record<string, string[]> | null, rule_sets: string[], lists: string[]}} Choices
  * @typedef {{choices: Choices, problems: Problem[]}} Context
  * @typedef {(value: any) => void} Change Takes the new value; undefined for none.
  * @typedef {object} Control

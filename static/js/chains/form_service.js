@@ -13,7 +13,7 @@ const QUIET_MS = 500;
 
 export class FormService {
   /** @type {Choices} */
-  choices = { networks: null, rule_sets: [] };
+  choices = { networks: null, rule_sets: [], lists: [] };
   /** @type {string | null} */
   attachment = null;
   /** The portal's verdict on each version of an NF; edits make new objects. @type {WeakMap<Nf, {field: string, limit: string} | null>} */

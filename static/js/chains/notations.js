@@ -85,8 +85,8 @@ const isOnLines = (items) => items.type === "string" && (!items.format || items.
 /** @param {Schema} schema @returns {Notation} */
 function listNotation({ items }) {
   const { read } = scalarNotation(items);
-  // Free text may hold spaces and commas, and a URL's path may hold commas.
-  const between = items.format === "website" ? /[,;]*\s+|(?<!\/\S*)[,;]+/ : isOnLines(items) ? "\n" : /[\s,;]+/;
+  // Free text may hold spaces and commas. The portal reads a line of websites as it reads that of a list.
+  const between = isOnLines(items) ? "\n" : /[\s,;]+/;
   return {
     read: (text) => (text.trim() === "[]" ? [] : text.split(between).filter((part) => part.trim()).map(read)),
     write: (list) => list.join(isOnLines(items) ? "\n" : ", "),

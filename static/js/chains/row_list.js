@@ -35,7 +35,7 @@ export class RowList {
   page = 0;
   path = "";
   /** @type {Context} */
-  context = { choices: { networks: null, rule_sets: [] }, problems: [] };
+  context = { choices: { networks: null, rule_sets: [], lists: [] }, problems: [] };
   faultyIndex = -1;
 
   /** @param {RowKind} kind @param {Change} change */

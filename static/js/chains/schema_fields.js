@@ -16,6 +16,8 @@ import { RowList } from "./row_list.js";
 // The portal sends this in place of a value with such a name, and keeps the value if it gets this back.
 const HIDDEN = "secret";
 const SECRET_NAME = /key|secret|token|password/i;
+/** By format: the key in the choices, the noun, and the page that adds one. @type {Record<string, ["rule_sets" | "lists", string, string]>} */
+const STORED = { "rule-set": ["rule_sets", "rule set", "/chains/suricata/rule-sets/"], "block-list": ["lists", "block list", "/lists/"] };
 
 /** @param {string} name @param {any} value */
 const isSecret = (name, value) => value === HIDDEN && SECRET_NAME.test(name);
@@ -24,7 +26,7 @@ const isNested = (schema) => schema.type === "object" || schema.type === "array"
 /** @param {Schema} schema */
 const isShort = (schema) => Boolean(schema.enum) || schema.type !== "string";
 /** @param {Schema} items */
-const isChosen = (items) => Boolean(items.enum) || items.format === "network" || items.format === "rule-set";
+const isChosen = (items) => Boolean(items.enum) || items.format === "network" || items.format in STORED;
 /** @param {Schema} schema */
 const isTypedList = ({ type, items }) => type === "array" && !isChosen(items) && !isNested(items) && items.type !== "boolean";
 /** @param {any} value */
@@ -57,9 +59,9 @@ function enumControl(schema, change) {
 function chosenListControl({ items }, change) {
   if (items.format === "network") return networksControl(change);
   if (items.enum) return checklistControl({ offer: () => new Map(items.enum.map((/** @type {any} */ value) => [value, ""])) }, change);
-  const link = make("a", { href: "/chains/suricata/rule-sets/" }, "Add one");
-  const none = make("span", { class: "small" }, "There is no rule set yet. ", link, ".");
-  return checklistControl({ offer: (choices) => new Map(choices.rule_sets.map((name) => [name, ""])), stray: () => "does not exist", none }, change);
+  const [key, noun, href] = STORED[items.format];
+  const none = make("span", { class: "small" }, `There is no ${noun} yet. `, make("a", { href }, "Add one"), ".");
+  return checklistControl({ offer: (choices) => new Map(choices[key].map((name) => [name, ""])), stray: () => "does not exist", none }, change);
 }
 
 /** A cell for an item that is no object. @param {Schema} schema @param {Change} change */

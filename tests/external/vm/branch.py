@@ -42,6 +42,7 @@ PREINSTALLED: Final = (
     "keepalived",
     "conntrackd",
     "dnsmasq-base",
+    "unbound",
     "python3-venv",
 )
 AGENT_PYTHON: Final = "/opt/nfvportal-agent/venv/bin/python"

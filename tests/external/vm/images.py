@@ -30,7 +30,8 @@ INSTALLED: Final = (
 )  # fmt: skip
 # What apt can install in a machine.
 OFFERED: Final = (
-    "wireguard-tools", "wireguard-go", "bird2", "keepalived", "openssl", "dnsmasq-base", "iputils-ping", "nftables",
+    "wireguard-tools", "wireguard-go", "bird2", "keepalived", "openssl", "dnsmasq-base", "unbound",
+    "iputils-ping", "nftables",
     "python3-venv", "python3-numpy", "etcd-server", "network-manager", "git", "postgresql", "redis-server", "nginx",
     "tcpdump", "ethtool", "iperf3", "conntrackd",
 )  # fmt: skip

@@ -54,8 +54,8 @@ FORMS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     ),
     "vpn": ({"Key": "only a key of a test"}, {"key": "secret"}),
     "url_filter": (
-        {"Blocked websites": "a.example, b.example,c.example\nd.example/x,y", "Add a network by name": "guests"},
-        {"blocked": ["a.example", "b.example", "c.example", "d.example/x,y"], "networks": ["guests"],
+        {"Blocked websites": "# it is no site\na.example, b.example\nd.example/x,y", "Add a network by name": "guests"},
+        {"blocked": ["# it is no site", "a.example, b.example", "d.example/x,y"], "networks": ["guests"],
          "blocks_quic": True},
     ),
     "rate_limiter": ({"Rate limit": "10 Mbit/s"}, {"rate_bps": 10_000_000, "both_directions": True}),
@@ -241,7 +241,7 @@ def test_thousands_of_rules_are_paged_searched_and_moved(page: Page, opened: Cal
 
 
 def test_the_networks_of_the_attachment_point_are_choices(page: Page, watched: WatchedPage) -> None:
-    choices = {"networks": {"guests": ["10.1.0.0/24"]}, "rule_sets": []}
+    choices = {"networks": {"guests": ["10.1.0.0/24"]}, "rule_sets": [], "lists": []}
     page.route("**/form-choices/?attachment=branch&*", lambda route: route.fulfill(json=choices))
     watched.open("/chains/new/?attachment=branch&draw=url_filter,firewall")
     expect(page.get_by_label("Attachment point")).to_have_value("branch")

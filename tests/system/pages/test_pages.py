@@ -29,6 +29,7 @@ PAGES = {
     "/wan/report/": "WAN report",
     "/mptcp/upload/": "Upload a capture",
     "/mptcp/accuracy/": "Accuracy",
+    "/lists/": "Block lists",
     "/chains/tasks/block-websites/": "Block websites",
     "/chains/tasks/intrusion-prevention/": "Turn on intrusion prevention",
     "/slices/": "Slices",
@@ -122,7 +123,7 @@ def test_token_is_shown_once_and_revoked(admin_page: Page, watched: WatchedPage)
     admin_page.get_by_label("Name").fill("browser test")
     admin_page.get_by_role("button", name="Create token").click()
     expect(admin_page.locator("#new-token")).to_contain_text("nfv_api_")
-    watched.open("/tokens/")
+    admin_page.reload()
     expect(admin_page.locator("#new-token")).to_have_count(0)
     admin_page.get_by_role("button", name="Revoke browser test").click()
     expect(admin_page.get_by_role("row", name="browser test")).to_contain_text("revoked")

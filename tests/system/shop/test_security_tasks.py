@@ -12,23 +12,21 @@ import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
-from tests.bed.internet import PUBLIC, SHOP
+from tests.bed.internet import SHOP
 from tests.bed.internet import WEB as FAR_AWAY
-from tests.bed.network import Host, add_machines, inside, ip, socket_of, wire
+from tests.bed.network import Host, inside, socket_of
 from tests.bed.traffic import longest_gap_s, probing, seen_as
 from tests.support.external_servers import certificates_write
 from tests.support.foreign import missing_tool
 from tests.support.form_pages import FormPage
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import wait_until
+from tests.system.shop.two_networks import GATEWAY, NETWORKS, PROVIDER, WEB, WEB_6, task, two_networks
 
-GATEWAY, PROVIDER = "b2-gw", "isp3"
-WEB, WEB_6 = PUBLIC[PROVIDER], "2001:db8:ffff::1"
-NETWORKS = {"staff": 21, "guests": 22}
 BLOCKED, OTHER, DENIED_PORT = "www.games.test", "news.test", 2323
 SIGNATURE = 'alert udp any any -> any any (msg:"test worm"; content:"WORM"; priority:1; sid:1;)'
 EVERY_WAY = {"HTTPS", "IPv6", "HTTP/3"}
-# Each handshake has its own thread, because a blocked one never ends.
+# Each handshake has its own thread, because a blocked one never ends here.
 HTTPS_SERVER = """
 import http.server as web, os, socket, ssl, sys
 os.chdir(sys.argv[1])
@@ -39,38 +37,22 @@ server = web.ThreadingHTTPServer(("::", 443), web.SimpleHTTPRequestHandler)
 server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
 server.serve_forever()
 """
-IPV6_ROUTES = (
-    (PROVIDER, "address {} fe80::1/64 dev down0 nodad"),
-    (PROVIDER, f"address {{}} {WEB_6}/128 dev lo nodad"),
-    (PROVIDER, "route {} 2001:db8:12::/48 via fe80::2 dev down0"),
-    (GATEWAY, "address {} fe80::2/64 dev wan1 nodad"),
-    (GATEWAY, "route {} default via fe80::1 dev wan1"),
-)
 
 
 @pytest.fixture
 def branch(bed, tmp_path):
-    """Yield the address of the Security tab of a branch with two networks. Its provider hosts the websites."""
-    operator = bed.operator
-    for name, number in NETWORKS.items():
-        add_machines(name)
-        wire(name, "eth0", GATEWAY, f"lan{number}")
-        ends = f"10.12.{number}.", f"2001:db8:12:{number}::"
-        addresses = {"address": f"{ends[0]}1/24", "address6": f"{ends[1]}1/64", "has_dhcp": False}
-        operator.call("wan/networks", gateway=GATEWAY, name=name, interface=f"lan{number}", **addresses)
-        for start, length in zip(ends, ("24", "64 nodad"), strict=True):
-            ip(name, f"address add {start}9/{length} dev eth0")
-            ip(name, f"route add default via {start}1")
-    for machine, command in IPV6_ROUTES:
-        ip(machine, command.format("add"))
+    """Yield the address of the branch's Security tab. Its provider hosts the websites."""
+    with two_networks(bed) as tab:
+        serve_websites(bed, tmp_path)
+        yield tab
+
+
+def serve_websites(bed, tmp_path):
     _, certificate, key = map(str, certificates_write(tmp_path))
     (tmp_path / "page").write_text("hello")
     bed.start(PROVIDER, sys.executable, "-c", HTTPS_SERVER, str(tmp_path), certificate, key)
     bed.start(PROVIDER, "gtlsserver", "-q", "-d", str(tmp_path), WEB, "443", key, certificate)
     wait_until(lambda: ways("guests", BLOCKED) == ways("staff", BLOCKED) == EVERY_WAY, "the website loads")
-    yield f"/sites/{operator.row('inventory/sites', 'b2')['id']}/security/"
-    for machine, command in reversed(IPV6_ROUTES):
-        ip(machine, command.format("delete").removesuffix(" nodad"))
 
 
 def ways(host, name):
@@ -96,22 +78,9 @@ def arrives(host, word):
     return False
 
 
-def task(operator, tab, title, **fields):
-    """Follow a task's link from the tab, and confirm it; return the address that reverts it."""
-    (link,) = re.findall(rf'href="([^"]+)"[^>]*>\s*{title}\s*<', operator.page(tab))
-    assert FormPage(operator.browser, link).save(**fields).location == tab
-    revert = re.findall(r'href="([^"]+)">View or revert', operator.page(tab))[0] + "revert/"
-    wait_settled(operator, tab)
-    return revert
-
-
-def wait_settled(operator, tab):
-    def is_settled():
-        text = FormPage(operator.browser, tab).text
-        assert " failed " not in text, text
-        return not re.search(" (waiting|applying|not applied) ", text)
-
-    operator.wait(is_settled, "the chains are deployed")
+def is_answered(host, name):
+    dig = inside(host, "dig", "+tries=1", "+time=2", f"@10.12.{NETWORKS[host]}.1", name)
+    return subprocess.run(dig, capture_output=True).returncode == 0
 
 
 def assert_only_guests_are_filtered():
@@ -154,6 +123,7 @@ def test_guests_lose_a_website_and_the_ips_joins_an_existing_firewall(bed, branc
     assert_only_guests_are_filtered()
     for host in NETWORKS:
         assert (arrives(host, b"WORM"), arrives(host, b"harmless")) == (False, True)
+        assert (is_answered(host, "WORM.lan"), is_answered(host, "harmless.lan")) == (False, True)
         assert not seen_as(Host(host), Host(PROVIDER), WEB, DENIED_PORT)
     drops = (
         "tcp:443 \\d+ web-filter of",

@@ -43,6 +43,7 @@ first_release = pytest.mark.parametrize("release", ["a82d4e8"])
 RECOMPUTED = {
     "inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes", "problem"},
     "audit_auditentry": {"subject"},  # a webhook's URL loses its path
+    "automation_rule": {"arguments"},  # secrets are encrypted; the REST responses show them opened
 }
 REWRITTEN = {
     **dict.fromkeys(RELEASES, RECOMPUTED),

@@ -3,6 +3,7 @@
 from tests.system.walk.state import (
     AGGREGATE,
     BACKUP,
+    EXCEPTING,
     FOR_B,
     LISTED,
     SITES,
@@ -10,12 +11,15 @@ from tests.system.walk.state import (
     TCP,
     TRANSLATED,
     UDP,
+    WEB,
+    WEB_6,
     address,
     forward_port,
     mac_of,
 )
 
 KEYS = {  # the sections in the order in which they can be created, and the key of their objects
+    "block_lists": ("name",),
     "devices": ("name",), "links": ("name",), "wan.networks": ("gateway", "name"), "wan.site_pairs": ("name",),
     "wan.gateway_routing": ("gateway",), "wan.zone_policies": ("name",), "wan.lan_settings": ("gateway",),
     "wan.port_forwards": ("gateway", "name"), "chains.attachment_points": ("device",), "chains.appliances": ("name",),
@@ -74,12 +78,12 @@ def function(site, word):
         else:
             nf["params"]["networks"] = ["b"]
         return nf
-    if word in ("monitor", "url_filter"):
-        return {
-            "name": word.replace("_", "-"),
-            "type": word,
-            "params": {"blocked": ["blocked.test"]} if word != "monitor" else {},
-        }
+    if word == "monitor":
+        return {"name": word, "type": word, "params": {}}
+    if word in ("url_filter", EXCEPTING):
+        params = {"lists": ["names"]} if site == "b2" else {"blocked": ["blocked.test"]}
+        allowed = {"allowed": ["blocked.test in b"]} if word == EXCEPTING else {}
+        return {"name": "url-filter", "type": "url_filter", "params": params | allowed}
     if word == "appliance":
         return {"name": "wall", "type": f"wall_{site}", "params": {"spreads_connections": site == "b2"}}
     if word == "suricata":
@@ -101,6 +105,8 @@ def document(state):
     def add(section, **fields):
         found[section].append(fields)
 
+    add("block_lists", name="names", entries="blocked.test")
+    add("block_lists", name="web", kind="addresses", entries=f"{WEB}\n{WEB_6}")
     add("wan.gateway_routing", gateway="hq", connects_branches=state["hq.connects"])
     for name, site in ((BACKUP, BACKUP), (STANDBY, "b2")):
         add("devices", name=name, site=site, kind="gateway", roles=["wan.gateway"])

@@ -53,6 +53,7 @@ ALLOTTED = (
 )
 TUNNEL_ADDRESSES = r", '169\.254\.[-./\d]+'"  # in a set, nft merges those that happen to be adjacent
 FORMER_UPLINK = r""", '("wan3"|198\.51\.100\.(76|140)/30)'"""  # the firewall remembers it
+FORMER_NETWORKS = r"^hq: table ip6? nfvportal_wan_firewall . set rejected . elements"  # likewise
 # Ports stay as they were set up, and a host stays with a backup provider while it has flows there.
 # The agent keeps its own routes to the portal (protocol 219) for ten minutes.
 MAY_STAY = (
@@ -109,9 +110,8 @@ def cable(bed):
         sh(host, "sysctl -qw net.ipv6.conf.default.accept_ra=0 net.ipv4.ping_group_range='0 0'")
         ip(host, f"link add eth0 address {mac_of(host)} up type bridge mcast_snooping 0")
         ip(host, f"link add first master eth0 up type veth peer name lan{host[2]} netns {host[:2]}")
-    options = (
-        f"--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/#/ --address=/www.example/{WEB}"
-    )
+    options = "--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/#/"
+    options += f" --address=/www.example/blocked.test/{WEB}"
     bed.start("net", "dnsmasq", *options.split())
     _add_spares()
     interfaces.append({"device": BACKUP, "name": "wan1", "addresses": [f"{BACKUP_ADDRESS}/30"]})
@@ -237,4 +237,4 @@ def snapshot():
             if not re.search(MAY_STAY, line)
         ]
         found.update(f"{site}: {re.sub(ALLOTTED, 'N', line)}" for line in lines)
-    return found
+    return Counter({line: count for line, count in found.items() if not re.search(FORMER_NETWORKS, line)})

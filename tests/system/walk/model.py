@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from tests.system.walk.state import (
     BACKUP_ADDRESS,
+    EXCEPTING,
     FOR_B,
     HOSTS,
     HQ,
@@ -35,7 +36,9 @@ class Flow(NamedTuple):
     destination: str
     protocol: str
     port: int = 0
-    kind: str = ""  # blocked: asks for a blocked URL. steady: always from the same port. dns: a query.
+    kind: str = (
+        ""  # blocked: asks for a blocked URL. steady: always from the same port. dns, blocked dns: queries.
+    )
 
     def __str__(self):
         return f"{self.client}>{self.destination} {self.protocol}:{self.port} {self.kind}".strip()
@@ -75,7 +78,7 @@ class Model:
         for client in (each for each in HOSTS if network(state, each)):
             if network(state, client)["ipv6"] == "global":
                 found[Flow("web", WEB_6, address(state, client, 6), "tcp", TCP)] = Outcome(None)
-            for service in (("tcp", TCP), ("udp", 53, "dns")):
+            for service in (("tcp", TCP), ("udp", 53, "dns"), ("udp", 53, "blocked dns")):
                 flow = Flow(client, address(state, client), address(state, client, last=1), *service)
                 found[flow] = self.to_gateway(flow)
         for site, slot, client in itertools.product(SITES, (1, 2), ["web", *HOSTS]):
@@ -128,26 +131,39 @@ class Model:
     def zone(self, site, end):
         return network(self.state, end)["zone"] if end[:2] == site else None
 
-    def rule_verdict(self, site, flow, server):
-        def matches(word, end, its_address):
-            if "gateway" in (word, end):
-                return word == end
-            names = ["internet"] if end == "web" else [f"site:{end[:2]}"]
-            if end != "web":
-                names += (
-                    [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
-                )
-            return word in ("any", its_address, *names)
+    def matches(self, site, word, end, its_address):
+        if "gateway" in (word, end):
+            return word == end
+        names = ["internet", "list:web"] if end == "web" else [f"site:{end[:2]}"]
+        if end != "web":
+            names += [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
+        return word in ("any", its_address, *names)
 
+    def rules_from(self, site, flow):
         for action, source, _, destination, *services in map(str.split, self.state[f"{site}.rules"]):
+            if self.matches(site, source, flow.client, flow.source):
+                yield action == "allow", destination, services
+
+    def rule_verdict(self, site, flow, server):
+        for is_allowed, destination, services in self.rules_from(site, flow):
             is_service = not services or {flow.protocol, f"{flow.protocol}:{flow.port}"} & set(services)
-            if (
-                is_service
-                and matches(source, flow.client, flow.source)
-                and matches(destination, server, flow.destination)
-            ):
-                return action == "allow"
+            if is_service and self.matches(site, destination, server, flow.destination):
+                return is_allowed
         return None
+
+    def gets_public_names(self, site, flow):
+        for is_allowed, destination, services in self.rules_from(site, flow):
+            if (
+                destination in ("any", "internet", "list:web")
+                if is_allowed
+                else destination in ("any", "internet") and not services
+            ):
+                return is_allowed
+        return self.zone(site, flow.client) != "isolated"
+
+    def is_filtered(self, host):
+        words = {"url_filter", EXCEPTING} if host[2] == "a" else {"url_filter", f"url_filter{FOR_B}"}
+        return not words.isdisjoint(self.functions_of(host[:2], host))
 
     def zones_allow(self, site, flow, server, is_forwarded):
         if (verdict := self.rule_verdict(site, flow, server)) is not None:
@@ -183,7 +199,7 @@ class Model:
     def chain_allows(self, site, flow, server):
         denying = {f"{action} {flow.protocol} {flow.port}" for action in ("deny", "reject")}
         if flow.kind == "blocked":
-            denying |= {"url_filter", "suricata"}
+            denying |= {"url_filter", "suricata"} | ({EXCEPTING} if flow.client != f"{site}b" else set())
         if flow.client[:2] != site:
             denying.add("outbound")
         if flow.port == UDP:
@@ -245,13 +261,20 @@ class Model:
     def to_gateway(self, flow):
         site = flow.client[:2]
         is_cut_off = self.state.get(f"{site}.internet") == "off" or self.state.get(f"{site}.deleted")
-        if flow.kind == "dns" and is_cut_off:
+        if flow.port == 53 and is_cut_off:
             return Outcome("?")
         verdict = self.rule_verdict(site, flow, "gateway")
-        is_allowed = (
-            flow.port == 53 or self.zone(site, flow.client) == "trusted" if verdict is None else verdict
-        )
-        return Outcome(site if is_allowed else None, (flow.source,), (site,))
+        if flow.port != 53:
+            is_allowed = self.zone(site, flow.client) == "trusted" if verdict is None else verdict
+            return Outcome(site if is_allowed else None, (flow.source,), (site,))
+        resolves = self.gets_public_names(site, flow) if verdict is None else verdict
+        if (
+            not resolves
+            or self.is_blocked(flow.client)
+            or (flow.kind != "dns" and self.is_filtered(flow.client))
+        ):
+            return Outcome(None)  # the resolver may get the query, and refuse the name
+        return Outcome(site, (flow.source,), (site,))
 
     def to_forward(self, flow, site, forward):
         entry, home = "hq" if flow.destination == HQ else site, flow.client[:2]

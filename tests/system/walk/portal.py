@@ -57,7 +57,7 @@ class Portal:
         path = (section if "." in section else f"inventory.{section}").replace(".", "/").replace(
             "_", "-"
         ) + "/"
-        path = path.replace("standby-gateways", "standbys")
+        path = path.replace("standby-gateways", "standbys").replace("inventory/block-lists", "block-lists")
         if not old:
             new = without_defaults(section, new)
         if section == "chains.chains":

@@ -11,6 +11,8 @@ ZONES = ("trusted", "internet_only", "isolated")
 CHAINS = ("chain", "guests", "nat")
 # After a function of the chain for all traffic: its own parameters limit it to the network b.
 FOR_B = " for b"
+# A web filter with an exception for the network b.
+EXCEPTING = "url_filter except in b"
 
 # The backup headquarters, and the standby of b2.
 BACKUP, BACKUP_ADDRESS, STANDBY = "h2", "203.0.113.6", "b2-gw2"
@@ -84,7 +86,9 @@ def is_valid(state):
         ).get("functions")
         if not working(state, site) or (has_functions and not state[f"{site}.attachment"]):
             return False
-        names_b = state[f"{site}.guests"] or any(FOR_B in word for word in state[f"{site}.chain"] or ())
+        names_b = state[f"{site}.guests"] or any(
+            FOR_B in word or word == EXCEPTING for word in state[f"{site}.chain"] or ()
+        )
         if (names_b and not state[f"{site}.b"]) or (
             state[f"{site}.nat"] and state[f"{site}.a"]["subnet"] != 1
         ):

@@ -13,6 +13,7 @@ from tests.system.walk.state import (
     BONDING,
     BRANCHES,
     CHAINS,
+    EXCEPTING,
     FIRST,
     FOR_B,
     HOSTS,
@@ -53,6 +54,7 @@ def draw_rules(dice, old, host_address):
         "any",
         "any",
         "internet",
+        "list:web",
         "sites",
         "network:a",
         "network:b",
@@ -60,10 +62,9 @@ def draw_rules(dice, old, host_address):
         f"site:{pick(list(SITES))}",
     ]
     service = pick(("", "tcp", f"tcp:{TCP}", f"udp:{UDP}", "icmp", f"tcp:{HTTP} udp"))
-    return [
-        f"{pick(('allow', 'deny'))} {pick(ends)} to {pick([*ends, 'gateway'])} {service}".strip(),
-        *old,
-    ]
+    source = pick(ends)
+    destination = pick([each for each in (*ends, "gateway") if not each == source == "list:web"])
+    return [f"{pick(('allow', 'deny'))} {source} to {destination} {service}".strip(), *old]
 
 
 def draw_value(dice, state, site, name):
@@ -119,7 +120,8 @@ def draw_value(dice, state, site, name):
             if name == "guests" or not state[f"{site}.b"]:
                 return words
             unlimited = ("monitor", "outbound", "appliance")
-            return [word if word in unlimited else word + pick(("", FOR_B)) for word in words]
+            words = [word if word in unlimited else word + pick(("", FOR_B)) for word in words]
+            return [pick((word, EXCEPTING)) if word == "url_filter" else word for word in words]
         case "slice":
             return {"protocol": pick(("tcp", "udp")), "functions": pick(([], ["monitor"]))}
         case "reservation":

@@ -27,7 +27,8 @@ class Traffic:
 
     PAGE = bytes(1600)  # more than one packet
     RESETS = socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
-    QUERY = b"wk\1\0\0\1\0\0\0\0\0\0\3www\7example\0\0\1\0\1"
+    QUERY = b"wk\1\0\0\1\0\0\0\0\0\0%s\0\0\1\0\1"
+    NAMES = {"dns": b"\3www\7example", "blocked dns": b"\7blocked\4test"}
 
     def __init__(self):
         self.loop, self.serials = asyncio.new_event_loop(), itertools.count()
@@ -121,8 +122,8 @@ class Traffic:
         )
         if flow.protocol == "icmp":
             request = (b"\x80" if ":" in flow.source else b"\x08") + bytes(7) + expected
-        elif flow.kind == "dns":
-            request, expected = self.QUERY, socket.inet_aton(WEB)
+        elif flow.kind in self.NAMES:
+            request, expected = self.QUERY % self.NAMES[flow.kind], socket.inet_aton(WEB)
         link.send(request)
         while expected not in heard:
             if not (more := await self.loop.sock_recv(link, 4096)):

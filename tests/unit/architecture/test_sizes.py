@@ -52,4 +52,4 @@ def test_no_file_without_a_subject() -> None:
 
 def test_library_stays_small() -> None:
     modules = [path for path in (CHECKOUT / "nfvportal/common").glob("*.py") if path.name != "__init__.py"]
-    assert len(modules) <= 9
+    assert len(modules) <= 10

@@ -7,6 +7,7 @@ import pytest
 from apps.chains.models import RuleSet
 from apps.wan.models import LanNetwork
 from nfvportal.portal.accounts.sealing import with_kept_secrets, without_secrets
+from nfvportal.portal.lists.models import BlockList
 from tests.support.chains import box_make
 from tests.support.people import session_client
 
@@ -63,11 +64,16 @@ def test_choices_are_the_networks_of_the_attachment_point_and_the_rule_sets():
     def choices(attachment):
         return client.get(f"{API}/form-choices/", {"attachment": attachment}).json()
 
-    assert choices("") == {"networks": None, "rule_sets": []}
+    assert choices("") == {"networks": None, "rule_sets": [], "lists": []}
     RuleSet.objects.create(name="public")
+    BlockList.objects.bulk_create([BlockList(name="ads"), BlockList(name="feed", kind="addresses")])
     gateway = box_make("gw", site="gw", mode="routed")
     LanNetwork.objects.create(gateway=gateway, name="guests", interface="lan0", address="10.1.20.1/24")
-    assert choices("") == choices("gw") == {"networks": {"guests": ["10.1.20.0/24"]}, "rule_sets": ["public"]}
+    assert (
+        choices("")
+        == choices("gw")
+        == {"networks": {"guests": ["10.1.20.0/24"]}, "rule_sets": ["public"], "lists": ["ads"]}
+    )
     assert choices("absent")["networks"] is choices("no name")["networks"] is None
 
 

@@ -55,8 +55,8 @@ NOTIFICATIONS = {
         "PATCH": Rule(OPERATOR, 428),
         "DELETE": Rule(OPERATOR, 428),
     },
-    "/api/v1/notifications/messages/": READ,
-    "/api/v1/notifications/messages/{pk}/": READ,
+    "/api/v1/notifications/messages/": {"GET": Rule(ADMIN)},
+    "/api/v1/notifications/messages/{pk}/": {"GET": Rule(ADMIN)},
 }
 HISTORY = {
     **{f"/api/v1/wan/lan-hosts/{path}": READ for path in ("", "export/", "{pk}/", "{pk}/records/")},
@@ -105,6 +105,12 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/config/diff/": {"POST": Rule(ADMIN, 400)},
     "/api/v1/config/apply/": {"POST": Rule(ADMIN, 400)},
     "/api/v1/config/runs/{pk}/": {"GET": Rule(ADMIN)},
+    "/api/v1/block-lists/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
+    "/api/v1/block-lists/{pk}/": {**EDITED, "GET": Rule(ADMIN)},
+    "/api/v1/block-lists/{pk}/fetch/": {"POST": Rule(ADMIN, 400)},  # it has no source
+    "/api/v1/block-list-versions/": LISTED,
+    "/api/v1/block-list-versions/{pk}/": READ,
+    "/api/v1/block-list-versions/{pk}/use/": {"POST": Rule(ADMIN)},
     "/api/v1/netbox/sources/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
     "/api/v1/netbox/sources/{pk}/": {**EDITED, "GET": Rule(ADMIN)},
     "/api/v1/netbox/sources/{pk}/diff/": {"POST": Rule(ADMIN, 202)},
@@ -338,12 +344,14 @@ PAGES: dict[str, dict[str, Rule]] = {
     },
     "/config/export/": {"GET": Rule(ADMIN)},
     "/config/runs/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 302)},
+    "/lists/": READ,
+    "/lists/files/{sha256}": {"GET": Rule(ADMIN, 404)},  # or a device that uses the list
     "/config/netbox/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/config/netbox/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/config/netbox/{pk}/preview/": {"POST": Rule(ADMIN, 302)},
     "/config/netbox/{pk}/delete/": {"POST": Rule(ADMIN, 302)},
     "/alarms/": READ,
-    "/alarms/silences/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
+    "/alarms/silences/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR)},
     "/alarms/silences/{pk}/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
     "/alarms/silences/{pk}/delete/": {"POST": Rule(OPERATOR, 302)},
     **{f"/automation/{path}": READ for path in ("", "actions/", "rules/{pk}/")},
@@ -391,6 +399,8 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/chains/fabric/devices/": READ,
     "/chains/servers/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/tasks/unblock-websites/": {"GET": Rule(ADMIN, 404), "POST": Rule(ADMIN, 404)},  # it needs a site
+    "/chains/tasks/change/{name}/{nf}/": {"GET": Rule(ADMIN, 404), "POST": Rule(ADMIN, 404)},
+    "/chains/tasks/turn-off/{name}/{nf}/": {"GET": Rule(ADMIN, 404), "POST": Rule(ADMIN, 404)},
     "/chains/tasks/block-websites/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/tasks/intrusion-prevention/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/chains/classifiers/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},

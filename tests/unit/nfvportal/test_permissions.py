@@ -59,6 +59,7 @@ from nfvportal.portal.config.section import SystemActor
 from nfvportal.portal.interfaces.models import ActionRun
 from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from nfvportal.portal.jobs.models import Job
+from nfvportal.portal.lists.models import BlockList
 from nfvportal.portal.notices.models import Notice, Recipient, Silence
 from nfvportal.portal.notices.services import silence_save
 from tests.support.alarms import alarm_make
@@ -165,6 +166,7 @@ def address(pair: SitePair) -> Address:
             .replace("{section}", "maintenance_windows")
             .replace("{kind}", "networks")
             .replace("{sha256}", "0")
+            .replace("{nf}", "filter")
             .replace("{part}", "dns")
             .replace("{slug}", "monitor")
             .replace("{path}", "users.md")
@@ -195,7 +197,7 @@ def _chain_things() -> dict[str, Any]:
     )
     nowhere = {"kind": "infeasible", "reason": "capacity", "witness": "There is no server at hand."}
     placement = ChainPlacement.objects.create(is_feasible=False, content=nowhere)
-    rule_set = RuleSet.objects.create(name="public")
+    rule_set, block_list = RuleSet.objects.create(name="public"), BlockList.objects.create(name="ads")
     override = SignatureOverride.objects.create(sid=1, action="drop")
     appliance = Appliance.objects.create(
         name="sensor", nf_type="sensor", kind="tap", device=box, lan_interface="tap0", probe="carrier"
@@ -203,6 +205,10 @@ def _chain_things() -> dict[str, Any]:
     return {
         "/api/v1/chains/appliances/": appliance,
         "/chains/appliances/": appliance,
+        "/api/v1/block-lists/": block_list,
+        "/api/v1/block-list-versions/": block_list.versions.create(
+            sha256="1", entry_count=0, skipped_count=0
+        ),
         "/api/v1/chains/rule-sets/": rule_set,
         "/api/v1/chains/rule-set-versions/": rule_set.versions.create(
             sha256="1", content=b"", rule_count=0, skipped_count=0
@@ -502,6 +508,16 @@ def test_staff_without_rights_sees_nothing_in_the_admin() -> None:
         if client.get(route.path.format_map(_Ones())).status_code == 200
     }
     assert seen == {"/admin/", "/admin/password_change/done/", "/admin/jsi18n/"}
+
+
+def test_the_role_admin_opens_every_table_but_those_of_users() -> None:
+    client = session_client("admin", is_staff=True)
+    tables = {route.path for route in _admin_routes() if re.fullmatch(r"/admin/\w+/\w+/", route.path)}
+    refused = {path.split("/")[2] for path in tables if client.get(path).status_code == 403}
+    assert refused == {"auth", "mfa", "socialaccount"}
+    links = set(re.findall(r'href="(/admin/\w+/\w+/[^"]*)"', client.get("/admin/").text))
+    assert "/admin/inventory/site/" in links
+    assert {client.get(link, follow=True).status_code for link in links} == {200}
 
 
 class _Ones(dict[str, str]):

@@ -54,4 +54,6 @@ def test_ipv6_on_a_guest_network_alone_follows_the_default_of_ipv4():
 def test_random_files_one_after_the_other(seed):
     dice = random.Random(seed)
     for _ in range(3):
-        assert accepted_pairs(draw_jump(dice, 80)["set"]).keys() >= {"b1", "b2"}
+        values = draw_jump(dice, 80)["set"]
+        paired = {site for site in ("b1", "b2") if not values.get(f"{site}.deleted")}
+        assert accepted_pairs(values).keys() & {"b1", "b2"} == paired

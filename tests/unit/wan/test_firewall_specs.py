@@ -75,8 +75,22 @@ def test_the_firewall_outlives_the_last_site_pair(hub, admin_client, mode, rejec
         "former_subnets": ["10.1.1.0/24"],
         "rejected_prefixes": sorted([REMOTE, *rejected]),
     }
-    assert firewall(hub) == {"former_uplinks": ["wan0"]}
+    assert firewall(hub) == {"former_uplinks": ["wan0"], "rejected_prefixes": ["10.1.1.0/24"]}
     assert "Deleted site pair" in admin_client.get(f"/sites/{pair.gateway_a.site_id}/security/").text
+
+
+def test_a_headquarters_keeps_the_former_networks_of_branches_off_its_providers(hub):
+    def rejected(*exceptions):
+        row = LanSettings.objects.filter(gateway=hub).first() or LanSettings(gateway=hub)
+        lan_save(row=row, fields={"inbound_exceptions": list(exceptions)}, actor="test")
+        return firewall(hub).get("rejected_prefixes")
+
+    pair = add(hub, "lyon", "10.1.1.0/24")
+    change(pair, virtual_subnets=[{"index": 1, "prefix": "10.1.2.0/24", "is_default": True}])
+    assert rejected() == rejected("0.0.0.0/0") == ["10.1.1.0/24"]
+    assert rejected("10.1.0.0/23") is None
+    add(hub, "nice", "10.1.1.0/24")
+    assert rejected() is None
 
 
 def test_the_uplink_of_a_removed_link_stays_closed(hub):

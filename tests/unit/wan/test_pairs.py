@@ -373,5 +373,6 @@ def test_whole_branch_can_be_taken_out_in_the_admin(hq: Device) -> None:
     action = {"action": "delete_selected", "_selected_action": SitePair.objects.get().pk, "post": "yes"}
     client.post(ADMIN, action)
     assert not SitePair.objects.exists()
-    assert desired_spec("hq-gw", "wan.gateway") is None
+    left = desired_spec("hq-gw", "wan.gateway")
+    assert (left["pairs"], len(left["firewall"]["rejected_prefixes"])) == ([], 4)
     assert desired_spec("b4-gw", "wan.gateway") is None

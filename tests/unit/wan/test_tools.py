@@ -79,7 +79,7 @@ def test_a_speed_test_on_a_metered_link_needs_a_confirmation(pair):
 
 
 def test_the_owner_can_forbid_captures(tmp_path):
-    tools = Tools(GatewayState(), tmp_path / "wan.gateway")
+    tools = Tools(GatewayState(), tmp_path / "wan.gateway", dict)
     for is_allowed, words in ((False, "owner has forbidden"), (True, "must be one of")):
         captures_set(tmp_path, is_allowed=is_allowed)
         with pytest.raises(InvalidInputError, match=words):

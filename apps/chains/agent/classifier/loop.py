@@ -38,7 +38,7 @@ from nfvportal.datapath.linux.confinement import Confinement
 from nfvportal.datapath.linux.descriptors import readable
 from nfvportal.datapath.plane.flow_table import SharedFlowTable, number_table
 from nfvportal.datapath.plane.frame_ring import PACKET_MAX, RingSocket, give_back, receive
-from nfvportal.datapath.plane.packet_socket import FRAME_MAX, PacketSocket
+from nfvportal.datapath.plane.packet_socket import PacketSocket
 from nfvportal.datapath.plane.waiting import Waiter
 
 HELD_MAX: Final = 8192
@@ -142,7 +142,7 @@ class ClassifierLoop:
         self._steering.follow_paths()
         self.offload.attach(self._opened, is_wanted=is_wanted or self._steering.is_wanted)
         self._follow_ports()
-        self._plane.frame_max = max(FRAME_MAX, min(self._fabric.frame_max - HEADER_BYTES, PACKET_MAX))
+        self._plane.frame_max = min(self._fabric.frame_max - HEADER_BYTES, PACKET_MAX)
         self._next_layers = layers_of(spec.rules, spec.return_rules)
         self._next_addresses = [one for one in spec.addresses if one.path in spec.active]
         returning = {path.path for path in spec.paths if path.is_return}
@@ -232,7 +232,7 @@ class ClassifierLoop:
             self._layers = self._next_layers
             self._plane.follow(self._layers)
         if self._is_settled and self._next_addresses is not None:
-            self._plane.translate({one.path for one in self._next_addresses})
+            self._plane.translate(self._next_addresses)
             self._resolver.follow(self._next_addresses, time.monotonic())
             self._next_addresses = None
 
@@ -370,8 +370,7 @@ class ClassifierLoop:
         flow.counters["in"] += 1
         if len(frame) > self._plane.frame_max:
             flow.counters.update(dropped=1, too_long=1)
-            room_bytes = min(self._fabric.frame_max - HEADER_BYTES, PACKET_MAX)
-            if error := too_big_frame(frame, room_bytes):
+            if error := too_big_frame(frame, self._plane.frame_max):
                 self._send(flow.side, error)
             return
         if flow.epoch == flow.wanted and not flow.held:

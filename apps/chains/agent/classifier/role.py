@@ -138,6 +138,7 @@ class Classifier(PlaneRole):
             "is_routed": point is not None and point.is_routed,
             "lan": point.lan if point else spec.get("ingress", ""),
             "other_lans": list(point.others) if point else [],
+            "resolver_lans": list(point.resolver_lans) if point else [],
             "wan": point.wan if point else spec.get("egress", ""),
             "is_bypassing": status.get("is_bypassing", False),
             "is_running": self._is_up.is_set() and self._bound != [],

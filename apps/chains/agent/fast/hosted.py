@@ -68,6 +68,7 @@ _CODECS: Final[Mapping[object, _Codec]] = {
     "owners": _Codec(bytes, bytes, OWNER.size),
     "health": _Codec(bytes, bytes, HEALTH.size),
     "datagrams": _Codec(bytes, lambda ports: ports[:4], 8),
+    "requests": _ANY._replace(value_bytes=400),  # with a host's name
     "blocks": _ANY._replace(value_bytes=BLOCK_BYTES + 8),
     Monitor: _Codec(
         lambda counts: struct.pack("=4q", *counts), lambda value: list(struct.unpack("=4q", value)), 32

@@ -50,7 +50,10 @@ _RING_EVERY: Final = 32
 
 
 def say(end: socket.socket, kind: bytes, told: str, address: int = 0) -> None:
-    """Message the forwarder: A an alert, B a block, C counters to add, F figures, U an undeclared write."""
+    """Message the forwarder.
+
+    A is an alert, B a block, C counters to add, D a blocked website, F figures, and U an undeclared write.
+    """
     end.send(kind + _WORD.pack(address) + told.encode())
 
 
@@ -85,7 +88,7 @@ class Instance:
         self.figures: dict[str, object] = {}
         self.alerts = AlertReports(spec.instance, self.counters, host.emit)
         self.handled_count = 0
-        self.drop_log = DropLog()
+        self.drop_log = DropLog(is_sampled=spec.type != "url_filter")
         self.address = function.instance if function is not None else 0
         self._program = program_of([self.address])
         self._idle_count, self._idle_since_s = 0, time.monotonic()
@@ -322,6 +325,9 @@ class Host(ABC):
             instance.counters.update(
                 {str(name): int(count) for name, count in dict(json.loads(told)).items()}
             )
+        elif kind == b"D":
+            key, website, reason = json.loads(told)
+            instance.drop_log.add_flow(bytes.fromhex(key), True, str(website), str(reason))
         elif kind == b"F":
             instance.figures = dict(json.loads(told))
         else:

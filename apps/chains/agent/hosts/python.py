@@ -7,13 +7,15 @@ import socket
 import struct
 import time
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from apps.chains.agent.fast.exits import HEADER_ONLY, PROBE
 from apps.chains.agent.fast.functions import ASK, OTHER, PASS, Function
 from apps.chains.agent.fast.hosted import HostedFunction
+from apps.chains.agent.fast.lanes import Lane
 from apps.chains.agent.fast.pieces import PIECE
 from apps.chains.agent.fast.releases import IS_RELEASED, Releases
 from apps.chains.agent.fast.signatures import SignatureIndex
@@ -36,10 +38,13 @@ from apps.chains.agent.hosts.reassembly.stage import stage_for
 from apps.chains.engine.nfs.alerts import Alert
 from apps.chains.engine.nfs.ids import SignatureDetector
 from apps.chains.engine.nfs.network_function import BaseFunction, state_digest, take_reply
+from apps.chains.engine.nfs.url_filter import UrlFilter
 from apps.chains.engine.packets.packet import Packet, parse
 from apps.chains.engine.plane.merging import undeclared_writes
 from apps.chains.engine.plane.shim import PIECE_SEGMENTS_MAX, reply_encode
 from apps.chains.formats.device_spec import NfSpec
+from nfvportal.agent.lists import TABLE
+from nfvportal.common.name_lists import NameTable
 from nfvportal.datapath.plane.flow_table import address_of
 from nfvportal.datapath.plane.frame_ring import HELD_MAX, PACKET_MAX
 from nfvportal.datapath.plane.shared_memory import SharedMemory
@@ -56,12 +61,23 @@ class PythonHost(Host):
         with self.owned:
             self._stream = stage_for(spec)
         self._releases: Releases | None = None
+        self._policy: object = None
 
     def _function_for(self, spec: NfSpec) -> HostedFunction:
         writes = spec.writes if self.is_alone else None
         running = {(one.spec.instance, one.spec.type): one.function for one in self.instances}
         older = running.get((spec.instance, spec.type))
         return HostedFunction(spec.type, spec.params, self.address + Queue.journal, writes, older)
+
+    def hold(self, instances: Sequence[Instance], lanes: Sequence[Lane]) -> None:
+        """Work with these lanes. A URL filter with another policy gets a new process, which takes over the queue."""
+        spec, function = instances[0].spec, instances[0].function
+        if function and isinstance(function.nf, UrlFilter) and self._policy != (spec.params, spec.lists):
+            tables = {name: NameTable(Path(folder) / TABLE) for name, folder in spec.lists.items()}
+            function.nf.use_policy(spec.params, tables, sorted(spec.lists.values()))
+            self._policy = spec.params, spec.lists
+            self.reap()
+        super().hold(instances, lanes)
 
     def open(self) -> None:
         """Start a process, whose NFs continue with the tables of their former parameters."""
@@ -247,6 +263,9 @@ class PythonHost(Host):
             logger.exception("a network function failed on a packet")
             say(end, b"C", json.dumps({"error": 1}), function.instance)
             return False
+        while not is_kept and isinstance(function.nf, UrlFilter) and function.nf.refusals:
+            key, website, reason = function.nf.refusals.popleft()
+            say(end, b"D", json.dumps([key.hex(), website, reason]), function.instance)
         if numbers := function.numbers():
             self._change(function.instance + Function.numbers, numbers)
         if before is not None and is_kept:

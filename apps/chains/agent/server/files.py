@@ -13,9 +13,12 @@ from apps.chains.agent.hosts.programs.live import merge_live
 from apps.chains.agent.hosts.programs.workspace import PROGRAMS, RULE_SETS, directory_name, rule_set_path
 from apps.chains.agent.server.versions import remove_unused, with_versions
 from apps.chains.formats.device_spec import NfSpec, parse_server_spec
+from apps.chains.formats.websites import URL_FILTER
 from nfvportal.agent.files import read_json, replace_bytes, replace_json
+from nfvportal.agent.lists import ListStore
 from nfvportal.agent.role import DownloadingContext, RoleContext
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.name_lists import parse_list_versions
 
 logger = logging.getLogger(__name__)
 RULE_SET_BYTES_MAX: Final = 100_000_000
@@ -31,6 +34,7 @@ class ServerFiles:
 
     def __init__(self, context: RoleContext) -> None:
         self._context, self._home = context, context.state_dir.absolute()
+        self._lists = ListStore(context)
         self._path, self._copies = self._home / "last-good.json", self._home / "nf-code"
         try:
             self.good: Spec | None = read_json(self._path, None)
@@ -52,7 +56,27 @@ class ServerFiles:
         parse_server_spec(spec)
         (self._home / RULE_SETS).mkdir(parents=True, exist_ok=True)
         nfs = with_versions(spec.get("nfs") or (), self.good["nfs"] if self.good else None, self._copies)
-        return {**spec, "nfs": [{**nf, "home": str(self._home)} for nf in nfs]}
+        return {**spec, "nfs": [{**nf, "home": str(self._home), "lists": self._lists_of(nf)} for nf in nfs]}
+
+    def lacks_lists(self, spec: Spec) -> bool:
+        """Whether a spec needs a download of a block list."""
+        return bool(self._lists.lacks(parse_list_versions("lists", spec.get("lists", {}))))
+
+    async def download_lists(self, spec: Spec) -> str:
+        """Fetch the block lists of a spec; return what failed. Such a list keeps the version that it had."""
+        return await self._lists.fetch(parse_list_versions("lists", spec.get("lists", {})))
+
+    def prune_lists(self, spec: Spec) -> None:
+        """Delete the versions of block lists that a spec, which runs now, does not need."""
+        self._lists.prune(spec.get("lists", {}))
+
+    def _lists_of(self, nf: Spec) -> dict[str, str]:
+        names = (nf.get("params") or {}).get("lists", ()) if nf["type"] == URL_FILTER else ()
+        return (
+            {name: str(folder) for name, folder in self._lists.folders.items() if name in names}
+            if names
+            else {}
+        )
 
     async def download(self, nfs: Iterable[NfSpec]) -> None:
         """Fetch the rule sets that these NFs need, and that the server lacks. Raises ``InvalidInputError``."""

@@ -72,6 +72,10 @@ class Server(PlaneRole):
         self._running = spec
 
     async def _apply_all(self, wanted: Mapping[str, Any]) -> None:
+        if self._spec is None and self._files.lacks_lists(wanted):  # the NFs must not wait for a download
+            await self._restore(wanted)
+        self._step = "downloading block lists"
+        problem = await self._files.download_lists(wanted)
         self._step = "checking the network functions"
         # Copying code and asking a foreign program take time, in which the forwarder must not stand still.
         spec = await asyncio.to_thread(self._files.resolve, wanted)
@@ -86,6 +90,9 @@ class Server(PlaneRole):
             self._trials = asyncio.create_task(self._keep_trying(), name="chains trials")
         await self._wait_until_started(nfs)
         await asyncio.to_thread(self._files.keep, spec)
+        self._files.prune_lists(spec)
+        if problem:
+            raise InvalidInputError("lists", problem)
 
     async def _restore(self, wanted: Mapping[str, Any]) -> None:
         """Run the last good spec if the agent has just started, and so runs nothing."""
@@ -107,6 +114,7 @@ class Server(PlaneRole):
         assign_folders({}, self._context.state_dir / "nf-stores")
         await self._end_forwarder()  # its programs write into these folders
         await asyncio.to_thread(self._files.remove)
+        self._files.prune_lists({})
         await asyncio.to_thread(remove_leftovers)
         await super().withdraw()
 

@@ -67,7 +67,12 @@ class PlaneRole:
         await self._resume()
         if self._keeper is None:
             self._keeper = asyncio.create_task(self._keep(), name=f"chains {self._kind}")
-        await self._send(spec)
+        try:
+            await self._send(spec)
+        except TimeoutError:
+            raise TimeoutError(
+                "the forwarder has not responded yet; its first start compiles packet code"
+            ) from None
         self._report_state()
 
     async def _resume(self) -> bool:

@@ -2,7 +2,8 @@
 
 Parameters: ``rules``: list of ``{action: allow|deny|reject, src, dst, proto, src_port, dst_port}``, the first that
 matches decides; ``default``: an action (deny); ``is_stateful`` (true); ``flows_max`` (65536). ``reject`` also replies
-with a TCP reset or an ICMP error. Packets that are not IP pass:
+with a TCP reset or an ICMP error. DNS to the addresses in ``resolvers`` passes; the portal adds those of a
+gateway, whose queries enter chains only to be inspected. Packets that are not IP pass:
 filtering them is the switch's task. Later fragments follow their first. Where a rule asks for ports of TCP or UDP that
 nobody can read (a lone fragment, a header that is cut), the packet is dropped (RFC 1858). ICMP errors pass with the
 flow that they are about, if it was allowed: else anybody could name a sender whom the rules trust. A TCP connection
@@ -13,7 +14,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from apps.chains.engine.nfs.connections import Connection, ConnectionFunction, as_data, is_from_client
+from apps.chains.engine.nfs.connections import (
+    DNS_PORT,
+    Connection,
+    ConnectionFunction,
+    as_data,
+    is_from_client,
+)
 from apps.chains.engine.nfs.flow_match import ANY, MATCH_FIELDS, FlowMatch, read_match, rule_name
 from apps.chains.engine.nfs.network_function import FLOWS_MAX, generation_of, reverse_key
 from apps.chains.engine.nfs.settings import Settings
@@ -22,6 +29,7 @@ from apps.chains.engine.packets.protocols import TCP
 from apps.chains.engine.packets.replies import REJECTION
 
 RULES_MAX = 4096
+RESOLVER: Final = "DNS to the gateway"
 _VERDICTS_MAX = 65_536
 _IPV4_KEY_BYTES = 13
 _ACTIONS = ("allow", "deny", "reject")
@@ -55,7 +63,7 @@ class Firewall(ConnectionFunction):
     """
 
     def __init__(self, params: Mapping[str, object]) -> None:
-        settings = Settings(params, "params", ("rules", "default", "is_stateful", "flows_max"))
+        settings = Settings(params, "params", ("rules", "default", "is_stateful", "flows_max", "resolvers"))
         super().__init__(settings.integer("flows_max", 1, 1 << 20, FLOWS_MAX))
         default = settings.choice("default", _ACTIONS, "deny")
         # The portal requires an action, but a spec that an agent of 0.12 has saved may lack it.
@@ -63,6 +71,21 @@ class Firewall(ConnectionFunction):
             Rule(rule_name(index, row), read_match(row), row.choice("action", _ACTIONS, "allow"))
             for index, row in enumerate(settings.objects("rules", RULES_MAX, ("action", *MATCH_FIELDS)))
         ]
+        self.rules[:0] = (
+            Rule(
+                RESOLVER,
+                read_match(
+                    Settings(
+                        {"dst": address, "proto": proto, "dst_port": DNS_PORT},
+                        "params.resolvers",
+                        MATCH_FIELDS,
+                    )
+                ),
+                "allow",
+            )
+            for address in settings.items("resolvers", RULES_MAX)
+            for proto in ("udp", "tcp")
+        )
         self.rules.append(Rule(f"default: {default}", ANY, default))
         self.generation = generation_of([(rule.match, rule.action) for rule in self.rules])
         self.is_stateful = settings.flag("is_stateful", True)

@@ -17,6 +17,7 @@ The formats ``ports``, ``protocol`` and ``bit-rate`` take text or numbers, and h
 from typing import Any, Final
 
 from apps.chains.engine.nfs.settings import PROTOCOLS
+from nfvportal.common.name_lists import ALLOWED_MAX, LISTS_MAX, TYPED_MAX
 
 Property = dict[str, Any]
 
@@ -247,13 +248,34 @@ _URL_FILTER: Final = _object(
     blocked=_list(
         "Blocked websites",
         "`example.com` blocks a domain and its subdomains; `example.com/private` blocks a path prefix (HTTP only). "
-        "A scheme or port is ignored.",
+        "A scheme or port is ignored. Lines of hosts, AdBlock and dnsmasq files work too.",
         {"type": "string", "format": "website"},
-        65536,
+        TYPED_MAX,
         examples=[["example.com", "example.org/private"]],
+    ),
+    lists=_list(
+        "Block lists", "Their names are blocked too.", {"type": "string", "format": "block-list"}, LISTS_MAX
+    ),
+    allowed=_list(
+        "Exceptions",
+        "These domains and their subdomains pass. `example.com in staff` holds for one network, "
+        "and `* in staff` exempts it.",
+        {"type": "string", "format": "website"},
+        ALLOWED_MAX,
     ),
     networks=NETWORKS,
     blocks_quic=_flag("Block QUIC", "Browsers then use TCP. Otherwise HTTP/3 passes.", default=True),
+    filters_dns=_flag(
+        "Filter DNS too",
+        "On a gateway, its resolver refuses the same names, and hosts cannot use another one.",
+        default=True,
+        x_advanced=True,
+    ),
+    allows_public_suffixes=_flag(
+        "Allow public suffixes",
+        "Accept an entry such as `zip` or `co.uk`, which covers many owners.",
+        x_advanced=True,
+    ),
     sources=_property(
         "array",
         "Only these sources",

@@ -50,8 +50,10 @@ def maker_of(type: str) -> Maker:
 
 
 def may_reply(implementation: str, nf: NfInstance) -> bool:
-    """Whether an NF may reply to senders: a firewall by its rules, any other by its profile."""
-    return has_reject_action(nf.params) if implementation == "firewall" else nf.profile.replies
+    """Whether an NF may reply to senders: a firewall by its rules, a URL filter always, any other by its profile."""
+    if implementation == "firewall":
+        return has_reject_action(nf.params)
+    return implementation == "url_filter" or nf.profile.replies
 
 
 def make_nf(type: str, params: Mapping[str, object]) -> NetworkFunction:

@@ -63,11 +63,14 @@ def releases_flows(params: Mapping[str, Any]) -> bool:
 
 
 def _takes_pieces(nf: Mapping[str, Any]) -> bool:
-    """Whether an NF's result for each segment is only to pass or drop it, or is the same for all segments."""
+    """Whether an NF's result for each segment is only to pass or drop it, or is the same for all segments.
+
+    A piece gets no reply. A URL filter rejects all later packets too, so its reset answers the retransmission.
+    """
     return (
         bool(nf.get("port"))
         or nf["type"] in _PAYLOAD_TYPES
-        or (nf.get("writes") == [] and not nf.get("may_reply"))
+        or (nf.get("writes") == [] and (not nf.get("may_reply") or nf["type"] == "url_filter"))
     )
 
 

@@ -91,6 +91,7 @@ class Manifest:
     intercept_port: str = ""
     intercept_bypass: str = ""
     keeps_connections: bool = False
+    progress: str = ""
 
     @property
     def is_two_sided(self) -> bool:

@@ -44,7 +44,7 @@ _OPTIONAL: Final = (
     "extends", "description", "version", "requires", "profile", "service_us", "parameters", "forbidden", "files",
     "links", "check", "ready", "errors", "timeout_s", "reload", "output", "deduplicate_s", "normalises",
     "needs", "rule_syntax", "log", "release_after_packets", "collector", "intercept_port", "intercept_bypass",
-    "keeps_connections",
+    "keeps_connections", "progress",
 )  # fmt: skip
 _TYPE: Final = re.compile(r"[a-z][a-z0-9_]*")
 _FILE_NAME: Final = re.compile(r"\w[\w.-]{0,63}")
@@ -100,6 +100,7 @@ def manifest_of(value: object, source: str) -> Manifest:
         else "",
         intercept_bypass=_intercept_bypass(row, names, reload),
         keeps_connections=_keeps_connections(row),
+        progress=text_of("progress", row.get("progress", ""), 64),
         deduplicate_s=number_of("deduplicate_s", row.get("deduplicate_s", 0), 0, 3600),
         output=[
             output_rule_of(at, item, [f"params.{name}" for name in names])

@@ -109,6 +109,12 @@ def is_silent(rule: str) -> bool:
     return _NO_ALERT.search(rule) is not None or has_bypass(rule)
 
 
+def counts_matches(rule: str) -> bool:
+    """Whether a rule acts only on every nth match. Dropping that one packet stops nothing: it is sent again."""
+    thresholds = (value for keyword, value in options_of(rule) if keyword == "threshold")
+    return "threshold" in rule and any(re.search(r"type\s+threshold", value) for value in thresholds)
+
+
 def flow_bits(rule: str, *commands: str) -> set[str]:
     """Return the flow bits on which a rule uses one of some commands."""
     if "flowbits" not in rule:

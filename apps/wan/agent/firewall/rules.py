@@ -134,7 +134,7 @@ class _Table:
 
     def _to_rejected(self) -> Iterator[str]:
         """Replies pass only if their connection was admitted from a provider: others have come through a tunnel."""
-        yield f"{self._ip} daddr @nearby accept"
+        yield from (f"{self._ip} daddr @{known} accept" for known in ("nearby", "behind"))
         yield from (
             f"ct direction reply {match} accept" for match in ("ct status dnat", *self._exceptions("daddr"))
         )

@@ -4,19 +4,18 @@ Such a pair advertises every IPv6 subnet, so a host has an address in each. For 
 upper half of the default subnet.
 """
 
-import re
 from collections.abc import Collection, Iterator
 from ipaddress import ip_interface, ip_network
 from pathlib import Path
 from typing import Final
 
-from apps.wan.agent.lan.dnsmasq import Upstream, dhcp_lines, dns_lines, reservations_in, router_lifetimes_in
+from apps.wan.agent.lan.dnsmasq import dhcp_lines, dns_lines, reservations_in, router_lifetimes_in
 from apps.wan.agent.lan.leases import LeaseFile
+from apps.wan.agent.shared.name_servers import Upstream, accepted_settings
 from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.datapath.linux.commands import CommandError, find_program, require_program, run_program
 from nfvportal.datapath.linux.daemons import Daemon
 from nfvportal.datapath.linux.uplinks import held_addresses
 
@@ -96,7 +95,7 @@ class DhcpServer:
 
     def _run(self, text: str, lan: LanSpec) -> None:
         if text != self._wanted:
-            self._accepted, self.rejected = _tested(text)
+            self._accepted, self.rejected = accepted_settings(text)
             self._wanted = text
         before, was_running = self._daemon.settings, self._daemon.is_running
         if text and (self._accepted != before or not was_running):
@@ -105,24 +104,6 @@ class DhcpServer:
                 self.leases.inherit(lan.leases)
             self.leases.evict(lan, reservations_in(before))
         self._daemon.reconcile(self._accepted)
-
-
-def _tested(text: str) -> tuple[str, list[str]]:
-    """Return a configuration without the lines that dnsmasq rejects, and each of those with the reason."""
-    lines, rejected = text.splitlines(keepends=True), []
-    while lines:
-        require_program("dnsmasq")
-        try:  # its messages are translated
-            run_program(
-                "env", "LC_ALL=C", find_program("dnsmasq"), "--test", "--conf-file=-", text="".join(lines)
-            )
-            break
-        except CommandError as error:
-            if not (found := re.search(r"dnsmasq: (.+) at line (\d+) of ", error.reason)):
-                raise
-            line = re.sub(r"^dhcp-option=tag:\w+,(\d+),", r"DHCP option \1=", lines.pop(int(found[2]) - 1))
-            rejected.append(f"{line.strip()} ({found[1]})")
-    return "".join(lines), rejected
 
 
 def _lines(

@@ -2,13 +2,18 @@
 
 import re
 import secrets
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from ipaddress import ip_interface
-from types import MappingProxyType
-from typing import Final, NamedTuple
+from typing import Final
 
-from apps.wan.agent.shared.part import ProviderDns
-from apps.wan.engine.addresses import of_version, version_of
+from apps.wan.agent.shared.name_servers import (
+    RESOLVER_ADDRESS,
+    Upstream,
+    asks_inside,
+    general_lines,
+    name_servers,
+)
+from apps.wan.engine.addresses import of_version
 from apps.wan.engine.dhcp_options import (
     BOOT_FILE,
     DNS_SERVER,
@@ -21,8 +26,6 @@ from apps.wan.engine.dhcp_options import (
     option_values,
     with_default_route,
 )
-from apps.wan.engine.internet_policy import HEADQUARTERS, OFF, PRIVATE
-from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import TRUSTED
 from apps.wan.formats.lan_spec import MAX_HOSTS, LanSpec, Network
 
@@ -34,48 +37,19 @@ _NO_WPAD: Final = ("dhcp-name-match=set:wpad,wpad", "dhcp-ignore-names=tag:wpad"
 _EMPTY_CACHE: Final = f"# {secrets.token_hex(8)}"
 
 
-class Upstream(NamedTuple):
-    """How the resolver reaches other name servers.
-
-    Args:
-        mode: of Internet access; empty if it is unmanaged.
-        remote: the prefixes of other sites.
-        name_sets: see ``GatewayState``.
-    """
-
-    mode: str = ""
-    provider: ProviderDns | None = None
-    remote: Collection[str] = ()
-    name_sets: Mapping[str, Sequence[str]] = MappingProxyType({})
-
-
-class NameServer(NamedTuple):
-    """A configured name server, with the source address or interface that selects its path.
-
-    Args:
-        domain: what it is asked for; empty for everything.
-    """
-
-    address: str
-    domain: str
-    source: str = ""
-    interface: str = ""
-
-
-def name_servers(lan: LanSpec, upstream: Upstream) -> list[NameServer]:
-    """Return those of the forwarded domains, and the general ones."""
-    forwarded = (item.partition("=")[::2] for item in lan.dns.forwarded)
-    listed = (*forwarded, *(("", server) for server in lan.dns.servers)) if lan.networks else ()
-    return [NameServer(server, domain, *_path_to(server, lan, upstream)) for domain, server in listed]
-
-
 def dns_lines(lan: LanSpec, upstream: Upstream) -> Iterator[str]:
     """Yield the settings of the resolver."""
     dns = lan.dns
     if not lan.has_resolver:
         yield "port=0"
         return
-    yield from ("except-interface=lo", "no-hosts", "domain-needed", "cache-size=4096")
+    yield from (
+        "except-interface=lo",
+        "no-hosts",
+        "domain-needed",
+        "cache-size=4096",
+        f"listen-address={RESOLVER_ADDRESS}",
+    )
     for network in lan.networks:
         # By address too, so that other sites can query it through the tunnels.
         yield from (f"interface={network.device}", f"listen-address={_ip(network.address)}")
@@ -85,31 +59,13 @@ def dns_lines(lan: LanSpec, upstream: Upstream) -> Iterator[str]:
     servers = name_servers(lan, upstream)
     if all(each.domain != dns.domain for each in servers):
         yield f"local=/{dns.domain}/"
-    for each in servers:
-        scope = f"/{each.domain}/" if each.domain else ""
-        yield f"server={scope}{each.address}@{each.source or each.interface}".removesuffix("@")
+    yield from (each.line for each in servers if each.domain)
     yield from (
         f"host-record={each.name}.{dns.domain},{each.address}" for each in lan.reservations if each.name
     )
-    if not any(containing(server, (*PRIVATE, *upstream.remote)) for server in dns.servers):
+    if not asks_inside(lan, upstream):
         yield "bogus-priv"  # no server on the Internet knows the names of private addresses
-    if dns.servers or upstream.mode:
-        yield "no-resolv"
-    if not dns.servers and upstream.provider and upstream.mode != OFF:
-        yield from (f"server={server}@{upstream.provider.interface}" for server in upstream.provider.servers)
-
-
-def _path_to(server: str, lan: LanSpec, upstream: Upstream) -> tuple[str, str]:
-    """Return the source address and the interface for a server. Routes to other sites depend on a LAN address."""
-    is_public = not containing(server, PRIVATE)
-    if containing(server, upstream.remote) or (is_public and upstream.mode == HEADQUARTERS):
-        networks = sorted(lan.networks, key=lambda network: network.zone != TRUSTED)
-        own = of_version(version_of(server), (each for network in networks for each in network.addresses))
-        return _ip(own[0]) if own else "", ""
-    is_local = any(containing(server, network.prefixes) for network in lan.networks)
-    if is_public and not is_local and upstream.provider and version_of(server) == 4:
-        return "", upstream.provider.interface
-    return "", ""
+    yield from general_lines(lan, upstream)
 
 
 def dhcp_lines(lan: LanSpec, advertised: str) -> Iterator[str]:

@@ -8,7 +8,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from math import inf
 
-from apps.wan.agent.lan.dnsmasq import NameServer
+from apps.wan.agent.shared.name_servers import NameServer
 from nfvportal.datapath.linux.netlink import family_of
 
 EVERY_S, TIMEOUT_S, MISS_COUNT = 30.0, 4.0, 3

@@ -8,15 +8,15 @@ from math import inf
 from typing import Final
 
 from apps.wan.agent.lan.dhcp import DhcpServer
-from apps.wan.agent.lan.dnsmasq import NameServer, Upstream, name_servers
 from apps.wan.agent.lan.interfaces import LOOPBACK, LanInterfaces
 from apps.wan.agent.lan.leases import parse_leases
 from apps.wan.agent.lan.name_servers import NameServerWatch
 from apps.wan.agent.lan.old_prefixes import OldPrefixes
+from apps.wan.agent.shared.name_servers import RESOLVER_ADDRESS, NameServer, name_servers, upstream_of
 from apps.wan.agent.shared.part import GatewayState, Part
 from apps.wan.engine.addresses import EVERYWHERE, version_of
 from apps.wan.engine.diagnosis import Result
-from apps.wan.engine.site_prefixes import containing, is_default_route
+from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import TRUSTED
 from apps.wan.formats.lan_spec import NO_LAN
 from apps.wan.formats.pair_spec import PairSpec
@@ -54,6 +54,8 @@ class NetworksPart(Part):
             (each.device, one) for each in lan.networks if each not in closed for one in each.addresses
         ]
         addresses += [(LOOPBACK, f"{each}/32") for each in lan.proxy_addresses]
+        if lan.has_resolver:  # dnsmasq accepts TCP only at an address that an interface holds
+            addresses.append((LOOPBACK, f"{RESOLVER_ADDRESS}/32"))
         # keepalived moves the shared ones.
         own = [each for each in addresses if state.is_active and each not in state.shared_addresses]
         report = await asyncio.to_thread(self._interfaces.ensure, lan.networks, own, state.shared_addresses)
@@ -89,9 +91,7 @@ class DhcpPart(Part):
         """Serve the site while this gateway is the active one."""
         state, server = self.state, self._server
         lan = state.settings.lan if state.is_active else NO_LAN
-        pairs = state.specs_of(state.described) if lan.networks else ()
-        remote = {each for pair in pairs for each in _other_site(pair) if not is_default_route(each)}
-        upstream = Upstream(state.internet_mode, state.provider_dns, remote, state.name_sets)
+        upstream = upstream_of(state)
         await asyncio.to_thread(server.reconcile, self.users(), state.shared_addresses, lan, upstream)
         failed = self._name_servers.unresponsive(name_servers(lan, upstream), time.monotonic())
         state.set_findings(self, [*map(_rejection, server.rejected), *map(_no_response, failed)])
@@ -140,10 +140,6 @@ def _no_response(server: NameServer) -> Result:
     return Result(
         "resolver", "failed", f"The name server {server.address}{domain} does not respond{path}.", fix
     )
-
-
-def _other_site(pair: PairSpec) -> tuple[str, ...]:
-    return pair.remote_prefixes if pair.side == "a" else pair.branch_prefixes
 
 
 class LanRoutesPart(Part):

@@ -29,6 +29,7 @@ from apps.wan.engine.multipath_switches import SENDER_SWITCHES
 from apps.wan.formats.pair_spec import PairSpec
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.commands import CommandTimeoutError
+from nfvportal.datapath.linux.dns import DNS_PORT
 from nfvportal.datapath.linux.mptcp import MptcpEndpoint, MptcpKernel, require_mptcp, switches_set
 from nfvportal.datapath.linux.netlink import ROUTE_LOCAL, Netlink, Route, Rule
 from nfvportal.datapath.linux.nft_state import table_dormancy
@@ -333,13 +334,14 @@ def _takings(pairs: Collection[PairSpec], version: int, limited: Collection[int]
         # The headquarters' port forwards translate only what its kernel routes.
         public = (link.tunnel.endpoint for link in pair.links if link.tunnel and link.tunnel.endpoint)
         bypass = _set_of([*proxy.bypass_prefixes, *proxy.bypass_prefixes6, *public], version)
-        ports = ", ".join(map(str, proxy.bypass_ports))
+        # The zones may still redirect DNS to the gateway's resolver.
+        ports = ", ".join(map(str, sorted({*proxy.bypass_ports, DNS_PORT})))
         place = listens_at(pair.number) if version == 4 else f"[{listens_at(pair.number, 6)}]"
         match = " ".join(
             (
                 f"meta l4proto tcp {ip} saddr {{ {hosts} }}",
                 f"{ip} daddr != {{ {bypass} }}" if bypass else "",
-                f"tcp dport != {{ {ports} }}" if ports else "",
+                f"tcp dport != {{ {ports} }}",
                 f"fib daddr . mark oifname {{ {links} }}",
             )
         )

@@ -13,9 +13,11 @@ from nfvportal.datapath.linux.icmp import HAS_MAGIC
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, quoted
 from nfvportal.datapath.linux.numbers import (
     GUARD_RESERVATIONS,
+    GUARD_RESERVATIONS_OUTPUT,
     PROXY_MARK,
     RESERVATION_AFTER_NAT,
     RESERVATION_MARKING,
+    RESERVATION_OUTPUT,
     RESERVATION_PROBES,
     RESERVATION_QUEUEING,
     ROUTED_RESERVATION_MARK,
@@ -23,6 +25,8 @@ from nfvportal.datapath.linux.numbers import (
 
 TABLE: Final = "nfvportal_wan_reservations"
 _DROP: Final = 'drop comment "its reservation may not use this link"'
+# The proxy of a headquarters continues one branch's connection to another branch, with the first host's address.
+_OWN_TRAFFIC: Final = ("meta l4proto != tcp accept", "fib saddr type local accept")
 
 
 def rules_text(pairs: Collection[PairSpec]) -> str:
@@ -47,7 +51,10 @@ def guard_text(pairs: Collection[PairSpec], table: str) -> str:
             for match, others in _encrypted_only(pair, version)
         ]:
             forward = chain("forward", GUARD_RESERVATIONS, f"{IS_RESERVED} accept", *drops)
-            lines += [f"table {family} {table} {{", forward, *_reassembly(pairs), "}"]
+            output = chain(
+                "output", GUARD_RESERVATIONS_OUTPUT, f"{IS_RESERVED} accept", *_OWN_TRAFFIC, *drops
+            )
+            lines += [f"table {family} {table} {{", forward, output, *_reassembly(pairs), "}"]
     return "\n".join(lines)
 
 
@@ -67,14 +74,21 @@ def _marking(pairs: Sequence[PairSpec], version: int) -> Iterator[str]:
         yield f"}}\nchain pair_{pair.number} {{\nfib daddr oifname {_interfaces([pair])} goto match_{pair.number}\n}}"
         own, jump = branch_prefixes(pair, version), f"jump pair_{pair.number}"
         if pair.side == "b":
-            branches.update(dict.fromkeys(own, jump))
+            branches.update(dict.fromkeys(own, pair.number))
         elif own and (remote := _collapsed(pair.remote_prefixes, version)):
             jumps.append(f"{family} saddr {_set(own)} {family} daddr {_set(remote)} {jump}")
     if branches:
-        jumps.append(f"{family} daddr vmap {_set(map(' : '.join, branches.items()))}")
+        to_pairs = _set(f"{prefix} : jump pair_{number}" for prefix, number in branches.items())
+        jumps.append(f"{family} daddr vmap {to_pairs}")
         if version == 4 and any(pair.side == "b" and pair.internet for pair in pairs):
             yield chain("translated", RESERVATION_AFTER_NAT, f"meta mark 0 ct status snat,dnat {jumps[-1]}")
     yield chain("arrive", RESERVATION_MARKING, f"meta mark {HAIRPIN_MARK:#x} accept", *jumps)
+    if branches:
+        links = _interfaces(pair for pair in pairs if pair.side == "b")
+        matching = _set(f"{prefix} : goto match_{number}" for prefix, number in branches.items())
+        yield chain(
+            "relayed", RESERVATION_OUTPUT, *_OWN_TRAFFIC, f"oifname {links} {family} daddr vmap {matching}"
+        )
     yield from _reassembly(pairs)
     yield from _ending_proxied(pairs, version)
 

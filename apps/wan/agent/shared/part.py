@@ -82,6 +82,10 @@ class GatewayState:
     is_headquarters_lost: bool = False
     # Pair that has an alternative -> since when its other site is lost, on the monotonic clock.
     lost_since_s: Mapping[int, float] = field(default_factory=dict)
+    # Lists: the folder of each block list that the device has.
+    lists: Mapping[str, Path] = field(default_factory=dict)
+    # Zones: the current addresses of the hosts that are blocked by their MAC address.
+    blocked_addresses: Sequence[str] = ()
     # Tunnels. It also puts the resolved addresses into ``asked``.
     uplinks: Uplinks = field(default_factory=Uplinks)
     tunnels: Sequence[TunnelFacts] = ()

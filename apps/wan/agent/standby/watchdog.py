@@ -4,9 +4,7 @@ The agent creates a file every second, and the script deletes it. If the other g
 dead, the script also removes what would compete with it: tunnels with the same key, LAN addresses, DHCP and BGP.
 """
 
-import hashlib
 import math
-import os
 import shlex
 import shutil
 from collections.abc import Collection
@@ -16,6 +14,7 @@ from typing import Final
 from apps.wan.agent.standby.health import AGENT_SCORE
 from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.files import memory_folder
 from nfvportal.agent.standby import start_marker
 from nfvportal.datapath.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
 
@@ -61,8 +60,7 @@ class Watchdog:
     def __init__(self, state_dir: Path) -> None:
         self._state_dir = state_dir.absolute()
         self._starting = start_marker(self._state_dir.parent)
-        name = f"nfvportal-standby-{hashlib.blake2s(bytes(self._state_dir), digest_size=4).hexdigest()}"
-        self.folder = (Path("/run") if os.access("/run", os.W_OK) else self._state_dir) / name
+        self.folder = memory_folder(state_dir, "standby")
 
     def tracking(self, agent_timeout_s: int) -> str:
         """Return keepalived's settings that read the files."""

@@ -20,8 +20,9 @@ Key = tuple[str, ...]
 
 @dataclass(slots=True)
 class FirewallRecorder:
-    """What has not been sent. ``now_s`` is monotonic."""
+    """What has not been sent. ``now_s`` is monotonic. ``columns`` identify an entry of the log."""
 
+    columns: Key = _CONNECTION
     _hits: dict[Key, Row] = field(default_factory=dict)
     _hits_s: float = -inf
     _denied: dict[Key, Row] = field(default_factory=dict)
@@ -37,7 +38,7 @@ class FirewallRecorder:
         """Take denied connections. A scan must not push those of other hosts out."""
         waiting = Counter(row["source"] for row in self._denied.values())
         for row in rows:
-            key = tuple(row[name] for name in _CONNECTION)
+            key = tuple(row[name] for name in self.columns)
             if key not in self._denied:
                 if len(self._denied) >= MAX_WAITING or waiting[row["source"]] >= 2 * PER_SOURCE_COUNT:
                     continue

@@ -10,7 +10,7 @@
 | DHCP leases | changes | changes |
 | hosts | new ones, and the others hourly | the same |
 | hits of zone rules | all | a sum every five minutes |
-| denied connections | at a limited rate | the same, once a minute |
+| denied connections and blocked names | at a limited rate | the same, once a minute |
 | anything else | all | all |
 
 A site pair is watched under a lease, or by its setting. Its links are also watched while it has a reservation.
@@ -41,7 +41,7 @@ from nfvportal.agent.role import RoleContext, SummarisingContext
 SPREAD_S: Final = 20.0
 INCIDENT_EVERY_S: Final = 2.0
 # Columns of the batches that a portal without summaries does not know.
-SUMMARIES_ONLY: Final = frozenset({"down_bps", "host_mac", "rule_key", "denied_by"})
+SUMMARIES_ONLY: Final = frozenset({"down_bps", "host_mac", "rule_key", "denied_by", "website"})
 
 
 class Reporter:
@@ -63,6 +63,8 @@ class Reporter:
         self._states: defaultdict[str, StateReports] = defaultdict(StateReports)
         self._usage, self._dhcp = UsageRecorder(), DhcpReports()
         self._hosts, self._firewall, self._load = HostReports(), FirewallRecorder(), LoadRecorder()
+        # Apart, so that advertising does not use up the firewall's share.
+        self._names = FirewallRecorder(("source", "website"))
         self._slowest_bps = math.inf
         self._volumes: Counter[tuple[str, str]] = Counter()  # by link and class
         self._newest: dict[str, list[Row]] = {}  # what a page that opens needs first
@@ -81,6 +83,7 @@ class Reporter:
             "host_mac": self._take_hosts,
             "rule_key": partial(self._take_firewall, self._firewall.add_hits),
             "denied_by": partial(self._take_firewall, self._firewall.add_denied),
+            "website": partial(self._take_firewall, self._names.add_denied),
         }
 
     def configure(self, pairs: Sequence[PairSpec], *, counts_usage: bool) -> None:
@@ -99,6 +102,7 @@ class Reporter:
             if not counts_usage:
                 self._usage, self._hosts = UsageRecorder(), HostReports()
                 self._firewall.forget_denied()
+                self._names.forget_denied()
         if self._telemetry and self._timer is None:
             self._telemetry.on_lease[self.role] = self._catch_up
             self._each_minute()
@@ -149,9 +153,10 @@ class Reporter:
                 *self._firewall_rows(is_last),
             )
 
-    def _firewall_rows(self, is_urgent: bool) -> tuple[list[Row], list[Row]]:
+    def _firewall_rows(self, is_urgent: bool) -> tuple[list[Row], ...]:
         now_s = time.monotonic()
-        return self._firewall.take_hits(now_s, is_urgent=is_urgent), self._firewall.take_denied(now_s)
+        hits = self._firewall.take_hits(now_s, is_urgent=is_urgent)
+        return hits, self._firewall.take_denied(now_s), self._names.take_denied(now_s)
 
     @property
     def _is_summarising(self) -> bool:

@@ -43,7 +43,9 @@ Result = Mapping[str, object]
 class Tools:
     """For the event loop's thread. Methods raise ``InvalidInputError`` or ``OSError`` with the cause."""
 
-    def __init__(self, state: GatewayState, state_dir: Path) -> None:
+    def __init__(
+        self, state: GatewayState, state_dir: Path, resolve: Callable[[Mapping[str, Any]], Result]
+    ) -> None:
         self._state, self._state_dir = state, state_dir
         self._busy: set[str] = set()
         self._serving: set[asyncio.Task[None]] = set()
@@ -51,6 +53,7 @@ class Tools:
         self._tools: dict[str, Callable[[Mapping[str, Any]], Awaitable[Result]]] = {
             "traceroute": lambda given: asyncio.to_thread(self._traceroute, read_record(Lookup, "", given)),
             "dns": lambda given: asyncio.to_thread(self._dns, read_record(Lookup, "", given)),
+            "resolve": lambda given: asyncio.to_thread(resolve, given),
             "speed_server": self._serve_speed,
             "speed": self._speed,
             "log": lambda _: asyncio.to_thread(lambda: {"lines": recent_lines()}),

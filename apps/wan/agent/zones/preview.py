@@ -14,6 +14,7 @@ from apps.wan.agent.zones.verdicts import GATEWAY, LINK, End, Opened, Policy, re
 from apps.wan.engine.internet_policy import LOCAL
 from apps.wan.engine.lan_values import network_of
 from apps.wan.engine.site_prefixes import containing, is_default_route
+from apps.wan.formats.dns_views import VIEW_PORTS
 from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_ENDED, Ended, EndedConnections, Forward, LanSpec
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.conntrack import DESTINATION_NAT, TCP_ESTABLISHED, connections
@@ -76,7 +77,8 @@ def ended_connections(site: Site, lan: LanSpec, internet_modes: list[str] | None
                 each.client.address, each.server.address, each.protocol + f":{each.port}" * bool(each.port)
             ] += 1
     ended = tuple(Ended(*key, count) for key, count in counts.most_common(MAX_ENDED))
-    return EndedConnections(ended, is_late or len(counts) > MAX_ENDED)
+    lacks_list = any(name not in site.lists for rule in lan.rules for name in rule.names("list"))
+    return EndedConnections(ended, is_late or len(counts) > MAX_ENDED, lacks_list)
 
 
 def _forwards(forward: Forward, opened: Opened, is_outside: bool) -> bool:
@@ -126,6 +128,8 @@ def _open_connections(site: Site) -> Iterator[tuple[Opened, str]]:
                 protocol = _NAMES.get(original.protocol, f"ip:{original.protocol}")
                 public_port = original.destination_port if each.status & DESTINATION_NAT else 0
                 opened = Opened(client, end_of(reply.source), protocol, reply.source_port, public_port)
+                if opened.server.interface == GATEWAY and opened.port in VIEW_PORTS:
+                    opened = opened._replace(port=public_port, public_port=0)
                 yield opened, HEADQUARTERS if each.mark == HEADQUARTERS_MARK else LOCAL
     if not is_tracking:
         raise InvalidInputError(

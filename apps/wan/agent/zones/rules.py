@@ -5,15 +5,21 @@ network is recognised by its interface, which a host cannot forge. A proxied con
 hooks instead of the forward hook, and has no interface on the side of the other site. ``verdicts.py`` mirrors them.
 """
 
-from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from itertools import product
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from apps.wan.agent.shared.nft import interface_set, prefix_set
+from apps.wan.agent.zones.dns_rules import TO_PORT, DnsRules
+from apps.wan.agent.zones.list_sets import ListSets
 from apps.wan.engine.addresses import of_version, version_of
+from apps.wan.engine.dhcp_options import DNS_SERVER, option_values
 from apps.wan.engine.internet_policy import PRIVATE
-from apps.wan.engine.site_prefixes import is_default_route
+from apps.wan.engine.name_access import covers_dns
+from apps.wan.engine.site_prefixes import containing, is_default_route
 from apps.wan.engine.zones import (
     INTERNET_ONLY,
     ISOLATED,
@@ -23,9 +29,11 @@ from apps.wan.engine.zones import (
     Endpoint,
     ZoneRule,
 )
+from apps.wan.formats.dns_views import running_views
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
 from apps.wan.formats.lan_spec import NO_LAN, PROTOCOLS, LanSpec, is_mac
 from apps.wan.formats.pair_spec import PairSpec
+from nfvportal.agent.lists import PREFIXES
 from nfvportal.common.inputs.services import Service
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set
 from nfvportal.datapath.linux.numbers import (
@@ -69,6 +77,7 @@ class Site:
         neighbours: the addresses of BGP routers.
         peer: the address of the standby.
         blocked_addresses: interface and IP address of the hosts that are blocked by their MAC address.
+        lists: the folders of the block lists that the device has.
     """
 
     lan: LanSpec
@@ -76,19 +85,41 @@ class Site:
     neighbours: Collection[str] = ()
     peer: str = ""
     blocked_addresses: Collection[tuple[str, str]] = ()
+    lists: Mapping[str, Path] = field(default_factory=dict)
+
+    @property
+    def known(self) -> list[str]:
+        """The prefixes of this site and the others."""
+        known = {each for pair in self.pairs for each in (*pair.branch_prefixes, *pair.remote_prefixes)}
+        known.update(each for pair in self.pairs if pair.internet for each in pair.internet.remote_prefixes)
+        known.update(each for network in self.lan.networks for each in network.prefixes)
+        return [each for each in known if not is_default_route(each)]
 
     @property
     def inside(self) -> list[str]:
         """The prefixes that are not the Internet."""
-        known = {each for pair in self.pairs for each in (*pair.branch_prefixes, *pair.remote_prefixes)}
-        known.update(each for pair in self.pairs if pair.internet for each in pair.internet.remote_prefixes)
-        known.update(each for network in self.lan.networks for each in network.prefixes)
-        return [*PRIVATE, *(each for each in known if not is_default_route(each))]
+        return [*PRIVATE, *self.known]
+
+    @property
+    def own_servers(self) -> list[str]:
+        """Where a filtered host may ask other name servers, such as a domain controller. Not at a provider's modem."""
+        named = [each.partition("=")[2] for each in self.lan.dns.forwarded]
+        for dhcp in (each.dhcp for each in self.lan.networks if each.dhcp):
+            named += re.findall(r"[0-9.]{7,}", option_values(dhcp.options).get(DNS_SERVER, ""))
+        return [*self.known, *(each for each in named if containing(each, PRIVATE))]
+
+    def listed_prefixes(self, name: str, version: int) -> list[str]:
+        """Return the prefixes of a block list; none while the device lacks it."""
+        return (self.lists[name] / PREFIXES[version]).read_text().split() if name in self.lists else []
 
 
 def zone_tables(site: Site, table: str = TABLE) -> str:
-    """Return the tables. Under another name they are the guard's, and count nothing."""
-    if not (site.lan.rules or site.lan.blocked_hosts or site.lan.devices(INTERNET_ONLY, ISOLATED)):
+    """Return the tables. Under another name they are the guard's, and count nothing.
+
+    A guard must stay small and never be stricter. So it has no lists: it allows the Internet in their place.
+    """
+    lan = site.lan
+    if not (lan.rules or lan.blocked_hosts or lan.devices(INTERNET_ONLY, ISOLATED) or running_views(lan)):
         # The first rule must know who has opened each connection. Any use of conntrack starts the tracking.
         is_tracking = site.lan != NO_LAN and table == TABLE
         return f"table inet {table} {{\n{chain('track', '', 'ct state new')}\n}}\n" * is_tracking
@@ -107,6 +138,17 @@ class _Table:
         self._counts = counts
         self._site, self._lan, self._version, self._ip = site, site.lan, version, FAMILIES[version]
         self._sites = {name: f"site{at}" for at, name in enumerate(sorted(site.lan.sites or ()))}
+        listed_names = sorted({name for rule in site.lan.rules for name in rule.names("list")})
+        self._lists = {
+            name: ListSets(at, version, site.listed_prefixes(name, version) if counts else ())
+            for at, name in enumerate(listed_names)
+        }
+        self._dns = DnsRules(
+            site.lan,
+            version,
+            site.own_servers,
+            lambda network: self._matches(Endpoint("network", network.name), _SENDER)[0],
+        )
 
     def parts(self) -> Iterator[str]:
         """Yield its sets and chains."""
@@ -117,14 +159,18 @@ class _Table:
             yield from (self._denial if rule.action == "deny" else self._permit)(
                 f"rule{at}", f"zone rule {at}"
             )
+        yield from self._dns.parts(is_guard=not self._counts)
+        yield chain("queries", "", *self._queries(), "accept")
+        yield chain("to_resolver", "", *self._blocks("saddr"), *self._dns.to_resolver())
         yield chain("original", "", *self._policy(_SENDER, _RECEIVER))
         yield chain("reply", "", *self._policy(_RECEIVER, _SENDER))
         yield chain(
             "transit",
             "",
             *self._against_spoofing(),
-            *self._blocks(),
+            *self._blocks("saddr", "daddr"),
             "ct state related accept",
+            *self._dns.in_transit(),
             "ct status expected accept" if self._lan.helpers else "",
             "ct direction reply goto reply",
             "goto original",
@@ -150,6 +196,9 @@ class _Table:
         interfaces = {link.interface for link in links}
         underlays = {link.tunnel.underlay for link in links if link.tunnel}
         yield prefix_set("inside", version, self._site.inside)
+        yield prefix_set(
+            "own_hosts", version, [each for network in lan.networks for each in network.prefixes]
+        )
         yield from (interface_set(zone, lan.devices(zone)) for zone in ZONES)
         yield interface_set("restricted", lan.devices(INTERNET_ONLY, ISOLATED))
         yield interface_set("networks", lan.devices(*ZONES))
@@ -161,6 +210,8 @@ class _Table:
         )
         yield prefix_set("neighbours", version, self._site.neighbours)
         yield from (prefix_set(self._sites[name], version, each) for name, each in (lan.sites or {}).items())
+        for each in self._lists.values():
+            yield from each.sets()
 
     def _permit(self, name: str, reason: str) -> Iterator[str]:
         if self._counts:
@@ -199,11 +250,11 @@ class _Table:
             own = listed(each.prefixes[0] for each in self._lan.networks if each.device == device)
             yield f'iifname "{device}" ip saddr != {own} drop comment "the source is not in this network"'
 
-    def _blocks(self) -> Iterator[str]:
+    def _blocks(self, *ends: str) -> Iterator[str]:
         """Only what a host sends has its MAC address. What is sent to it is recognised by its IP addresses."""
         hosts = self._lan.blocked_hosts
         if addresses := of_version(self._version, [each for each in hosts if not is_mac(each)]):
-            yield from (f"{self._ip} {end} {listed(addresses)} goto blocked" for end in ("saddr", "daddr"))
+            yield from (f"{self._ip} {end} {listed(addresses)} goto blocked" for end in ends)
         if macs := list(filter(is_mac, hosts)):
             for lan in (
                 "iifname @networks",
@@ -217,7 +268,7 @@ class _Table:
             for interface, address in self._site.blocked_addresses
             if version_of(address) == self._version
         ]
-        if receivers:
+        if receivers and "daddr" in ends:
             yield f"oifname . {self._ip} daddr {listed(receivers)} goto blocked"
 
     def _policy(self, client: _End, server: _End) -> Iterator[str]:
@@ -260,17 +311,33 @@ class _Table:
         if self._site.peer and self._version == 4:
             yield f"ip saddr {self._site.peer} udp dport {{ {SYNC_PORT}, {STANDBY_PORT} }} accept"
             yield f'iifname "{STANDBY_INTERFACE}" accept'
+        yield from self._dns.to_views()
+        if self._lan.has_resolver:
+            yield f"{TO_PORT} 53 jump to_resolver"
         for at, rule in enumerate(self._lan.rules, 1):
             if rule.destination.kind == "gateway":
                 yield from self._rule(at, rule, _SENDER, _RECEIVER)
         yield "iifname != @restricted accept"
         yield from (
-            "meta l4proto { tcp, udp } th dport 53 accept",
+            # Of restricted networks on one interface, an address of neither has no view.
+            f"{TO_PORT} 53 {self._ip} saddr @own_hosts accept"
+            if self._lan.has_resolver
+            else f"{TO_PORT} 53 accept",
             f"{_PING[self._version]} accept",
             "goto gateway",
         )
 
+    def _queries(self) -> Iterator[str]:
+        """Yield the rules for queries that were redirected to a view, and so no longer have port 53."""
+        yield from self._blocks("saddr")
+        for at, rule in enumerate(self._lan.rules, 1):
+            services = tuple(Service(each, "") for each in ("udp", "tcp") if covers_dns(rule, each))
+            if rule.destination.kind == "gateway" and services:
+                yield from self._rule(at, replace(rule, services=services), _SENDER, _RECEIVER)
+
     def _rule(self, number: int, rule: ZoneRule, client: _End, server: _End) -> Iterator[str]:
+        if rule.action == "deny" and rule.names("list") and not self._counts:
+            return
         # A site that was renamed must not escape a denial.
         ends = [
             Endpoint("sites")
@@ -304,6 +371,10 @@ class _Table:
                 return [""]
             case ("internet", _):
                 return [f"{address} != @inside {interface} != @networks"]
+            case ("list", name):
+                (internet,) = self._matches(Endpoint("internet"), end)
+                found = [f"{each} {internet}" for each in self._lists[name].matches(address)]
+                return found if self._counts else [internet]
             case ("sites", _):
                 return [f"{address} @inside {interface} @links", f"{address} @inside meta {end.interface} 0"]
             case ("zone", zone):

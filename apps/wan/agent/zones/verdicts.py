@@ -2,15 +2,19 @@
 
 from collections.abc import Iterable
 from functools import cache
+from ipaddress import ip_network
 from typing import Final, NamedTuple
 
+from apps.wan.agent.zones.dns_rules import DOT_PORT
 from apps.wan.agent.zones.rules import Site
 from apps.wan.engine.addresses import of_version, version_of
 from apps.wan.engine.site_prefixes import containing
 from apps.wan.engine.zones import INTERNET_ONLY, ISOLATED, TRUSTED, Endpoint, ZoneRule
+from apps.wan.formats.dns_views import filters_of, view_of
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
 from apps.wan.formats.lan_spec import PROTOCOLS, Forward
 from nfvportal.common.inputs.services import Service
+from nfvportal.datapath.linux.dns import DNS_PORT
 
 # In place of an interface; no real one has such a name.
 GATEWAY, LINK = "the gateway", "a WAN link"
@@ -56,6 +60,7 @@ class Policy:
         self._known = {LINK, *self._zones, *(each.underlay for each in self._tunnels)}
         self.is_inside = cache(lambda address: bool(containing(address, inside)))
         self._is = cache(self._matches)
+        self._listed = cache(lambda name, version: set(site.listed_prefixes(name, version)))
 
     def allows(self, opened: Opened) -> bool:
         """Whether the connection's packets pass."""
@@ -65,12 +70,25 @@ class Policy:
         hosts = {opened.client.address, opened.client.mac, opened.server.address, opened.server.mac}
         if not is_local and not hosts.isdisjoint(self._lan.blocked_hosts):
             return False
+        if opened.protocol in ("tcp", "udp") and self._refuses_dns(opened):
+            return False
         for rule in self._lan.rules:
             if (rule.destination.kind == "gateway") == is_local and self._applies(rule, opened):
                 return rule.action == "allow"
         if is_local:
             return not self._is_restricted(opened.client) or opened.port == 53 or opened.protocol == "icmp"
         return self._preset_allows(opened)
+
+    def _refuses_dns(self, opened: Opened) -> bool:
+        client, server, _, port, _ = opened
+        if port not in (DNS_PORT, DOT_PORT) or not self._lan.has_resolver:
+            return False
+        view = view_of(self._lan, client.address)
+        if server.interface == GATEWAY:
+            is_blocked = not {client.address, client.mac}.isdisjoint(self._lan.blocked_hosts)
+            return port == DNS_PORT and (is_blocked or (view is not None and not view.access))
+        is_filtered = view is not None and bool(filters_of(self._lan, view.network))
+        return is_filtered and not containing(server.address, self._site.own_servers)
 
     def _preset_allows(self, opened: Opened) -> bool:
         client, server, zone = opened.client, opened.server, self._zones.get(opened.client.interface)
@@ -111,6 +129,12 @@ class Policy:
         kind, value = endpoint
         if kind == "internet":
             return not self.is_inside(end.address) and end.interface not in self._zones
+        if kind == "list":
+            host = ip_network(end.address)
+            above = (str(host.supernet(new_prefix=length)) for length in range(host.max_prefixlen + 1))
+            return self._is(Endpoint("internet"), end) and not self._listed(value, host.version).isdisjoint(
+                above
+            )
         if kind == "sites":
             return end.interface == LINK and self.is_inside(end.address)
         if kind == "zone":

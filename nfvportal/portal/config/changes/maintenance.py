@@ -10,7 +10,7 @@ from django.views.decorators.http import require_POST
 
 from nfvportal.portal.accounts.access import Role, role_required, within_sites
 from nfvportal.portal.accounts.drafts import SEEN
-from nfvportal.portal.config.changes.pages import object_page
+from nfvportal.portal.config.changes.pages import object_page, section_or_404
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.notices.models import Silence
 from nfvportal.portal.notices.services import entity_delete
@@ -28,7 +28,7 @@ COLUMNS = (
 )
 
 
-@role_required(Role.OPERATOR, by_site=True)
+@role_required(Role.VIEWER, by_site=True)
 def silences(request: HttpRequest, pk: int | None = None) -> HttpResponse:
     """List the windows that are not over; add one, or change one."""
     number = request.POST.get("site", "")
@@ -43,7 +43,8 @@ def silences(request: HttpRequest, pk: int | None = None) -> HttpResponse:
         "starts_at", "id"
     )
     listing = listing_of(request, rows, COLUMNS, find_in=("reason", "site__name", "tag", "created_by"))
-    return render(request, "notices/silences.html", {"listing": listing})
+    may_write = section_or_404("maintenance_windows", request).may_write(request.user)
+    return render(request, "notices/silences.html", {"listing": listing, "may_write": may_write})
 
 
 @require_POST

@@ -53,6 +53,9 @@ DESCRIPTIONS: Final = {
     "maintenance_windows": "Times at which alarms send no notifications.",
 }
 
+# Sections whose own page shows more than a list of their settings.
+OWN_PAGES: Final = {"block_lists": "/lists/"}
+
 
 def administration_pages(user: AnyUser) -> list[Page]:
     """Return the portal's own pages that a user may open."""
@@ -87,4 +90,4 @@ def _page_of(section: Section) -> Page:
     if first_line.startswith(f"{title}: "):
         first_line = capfirst(first_line.removeprefix(f"{title}: "))
     description = DESCRIPTIONS.get(section.name, first_line)
-    return Page(title, f"{SETTINGS_URL}{section.name}/", description)
+    return Page(title, OWN_PAGES.get(section.name, f"{SETTINGS_URL}{section.name}/"), description)

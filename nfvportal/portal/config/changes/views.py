@@ -113,9 +113,8 @@ def sections(request: HttpRequest) -> HttpResponse:
 def objects(request: HttpRequest, section: str) -> HttpResponse:
     """List the objects of a section."""
     found = section_or_404(section, request)
-    names = [name for name in found.fields if name not in (*found.key, *found.secrets, *found.unrecorded)][
-        :COLUMNS_SHOWN
-    ]
+    listed = [name for name in found.fields if name not in (*found.key, *found.secrets, *found.unrecorded)]
+    names = [name for at, name in enumerate(listed) if at < COLUMNS_SHOWN or name == "is_active"]
     lookup, may_write = found.key_lookup or found.key[0], found.may_write(request.user)
     columns = [
         Column(str(capfirst(found.noun)), "name", lookup),

@@ -89,6 +89,7 @@ class NoticeViewSet(ReadViewSet):
     """Notifications and their delivery state, newest first."""
 
     serializer_class = NoticeSerializer
+    permission_classes = (AdminOnly,)
     keyset: ClassVar[tuple[str, ...]] = ("-id",)
     lookup_value_converter = "int"
 

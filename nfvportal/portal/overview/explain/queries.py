@@ -3,15 +3,17 @@
 import logging
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, replace
+from itertools import product
 from pkgutil import resolve_name
 from typing import Any, Final
 
 from nfvportal.common import wire
 from nfvportal.common.checks import object_of
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.block_lists import read_names
 from nfvportal.common.inputs.records import record
 from nfvportal.datapath.linux.trace_records import Packet, Trace
-from nfvportal.plugins import Explanation, Inspection, Step
+from nfvportal.plugins import Explanation, Inspection, Resolution, Step
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import sites_of, within_sites
 from nfvportal.portal.interfaces.contract import Caller
@@ -22,11 +24,11 @@ from nfvportal.portal.overview.explain.kernel_steps import arrival_step, kernel_
 logger = logging.getLogger(__name__)
 # The first dynamic port: rules are unlikely to name it.
 DEFAULT_SOURCE_PORT: Final = 49_152
-MAX_INTERFACE_BYTES: Final = 15
+MAX_INTERFACE_BYTES, HTTPS_PORT = 15, 443
 
 
 def explain_packet(
-    caller: Caller, *, site: str, device: str | None = None, **fields: Any
+    caller: Caller, *, site: str, device: str | None = None, name: str | None = None, **fields: Any
 ) -> dict[str, list[dict[str, Any]]]:
     """Return what each device of a site does with a packet. It waits for the devices.
 
@@ -36,12 +38,48 @@ def explain_packet(
     row = within_sites(Site.objects.filter(name=site), caller.user, "pk").first()
     if row is None:
         raise InvalidInputError("site", f"there is no site {site}")
-    packet, devices = _packet_of(**fields), devices_of(row)
+    devices, name = devices_of(row), _name_of(name) if name else ""
     if device and not (devices := [each for each in devices if each.name == device]):
         raise InvalidInputError("device", f"site {site} has no device {device} that handles packets")
-    questions = [_ask(each, packet) for each in devices]  # all at once, so that their timeouts overlap
     is_restricted = sites_of(caller.user) is not None
-    return {"devices": [_entry(each, packet, is_restricted=is_restricted) for each in questions]}
+    first: dict[Device, list[Step]] = {}
+    if not fields.get("destination"):
+        resolver, found = _resolution(devices, fields["source"], name, is_restricted=is_restricted)
+        if not found.address:
+            verdict = "dropped" if found.step.verdict == "drop" else "depends"
+            return {"devices": [_result_row(resolver.name, verdict, [found.step])]}
+        first[resolver], fields["destination"] = [found.step], found.address
+    if name and fields.get("destination_port") is None:
+        fields["destination_port"] = HTTPS_PORT
+    packet = _packet_of(**fields)
+    questions = [_ask(each, packet) for each in devices]  # all at once, so that their timeouts overlap
+    entries = [_entry(each, packet, name, is_restricted=is_restricted) for each in questions]
+    for each, entry in zip(devices, entries, strict=True):
+        entry["steps"][:0] = _rows(first.get(each, ()))
+    return {"devices": entries}
+
+
+def _name_of(text: str) -> str:
+    names = list(read_names(text, allows_suffixes=True, paths="ignore").entries)
+    if len(names) != 1:
+        raise InvalidInputError("name", "must be a name such as example.com")
+    return names[0]
+
+
+def _resolution(
+    devices: Sequence[Device], source: str, name: str, *, is_restricted: bool
+) -> tuple[Device, Resolution]:
+    """Ask the resolver that the source would ask."""
+    if not name:
+        raise InvalidInputError("destination", "is required without a name")
+    for app, device in product(registry().apps.values(), devices):
+        if app.explain_name and (
+            found := resolve_name(app.explain_name)(device, source, name, is_restricted=is_restricted)
+        ):
+            return device, found
+    raise InvalidInputError(
+        "destination", f"must be an address: no gateway of this site resolves names for {source}"
+    )
 
 
 def devices_of(site: Site) -> list[Device]:
@@ -90,13 +128,13 @@ def _answer(question: Question, asked: Packet) -> Explanation:
     )
 
 
-def _entry(question: Question, packet: Packet, *, is_restricted: bool) -> dict[str, Any]:
+def _entry(question: Question, packet: Packet, website: str, *, is_restricted: bool) -> dict[str, Any]:
     name, verdict, interface, error = question.device.name, "unknown", "", ""
     steps: Sequence[Step] = ()
     back: list[Step] = []
     try:
         verdict, interface, steps = _path(
-            replace(_answer(question, packet), is_restricted=is_restricted), back
+            replace(_answer(question, packet), is_restricted=is_restricted, name=website), back
         )
     except NoAnswerError as failure:
         error = str(failure)
@@ -109,13 +147,21 @@ def _entry(question: Question, packet: Packet, *, is_restricted: bool) -> dict[s
     if verdict in ("dropped", "unknown", "local"):
         back = []
     del back[next((at + 1 for at, step in enumerate(back) if step.verdict == "drop"), len(back)) :]
-    return {
-        "device": name,
-        "verdict": verdict,
+    return _result_row(name, verdict, steps) | {
         "interface": interface,
         "error": error,
-        "steps": _rows(steps),
         "reply_steps": _rows(back),
+    }
+
+
+def _result_row(device: str, verdict: str, steps: Sequence[Step]) -> dict[str, Any]:
+    return {
+        "device": device,
+        "verdict": verdict,
+        "interface": "",
+        "error": "",
+        "steps": _rows(steps),
+        "reply_steps": [],
     }
 
 

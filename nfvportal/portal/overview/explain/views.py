@@ -1,5 +1,6 @@
 """The part "Explain a packet" on the tab Tools of a site."""
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, cast
 
@@ -37,7 +38,7 @@ class PacketForm(forms.Form):
     """The input of the query ``inventory.explain_packet``."""
 
     source = forms.GenericIPAddressField()
-    destination = forms.GenericIPAddressField()
+    destination = forms.CharField(max_length=300, widget=forms.TextInput({"placeholder": "address or name"}))
     protocol = forms.ChoiceField(choices=[(name, name.upper()) for name in PROTOCOLS])
     destination_port = _number("Destination port", 1, 65_535, "")
     source_port = _number("Source port", 1, 65_535, DEFAULT_SOURCE_PORT)
@@ -51,6 +52,13 @@ class PacketForm(forms.Form):
         super().__init__(data, auto_id="packet-%s")
         choices = [("", "All"), *((each.name, each.name) for each in devices)]
         cast(forms.ChoiceField, self.fields["device"]).choices = choices
+
+    def query(self) -> dict[str, Any]:
+        """Return the input. A destination that is no address is the name."""
+        destination = self.cleaned_data["destination"]
+        if re.fullmatch(r"[0-9.]+|[0-9a-fA-F.]*:[0-9a-fA-F.:]*", destination):
+            return dict(self.cleaned_data)
+        return {**self.cleaned_data, "destination": None, "name": destination}
 
 
 @role_required(Role.VIEWER, by_site=True)
@@ -70,10 +78,10 @@ def site_part(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
     if devices and form.is_valid():
         caller = Caller(cast(User, request.user), request=request)
         try:
-            found = query_run("inventory.explain_packet", {"site": site.name, **form.cleaned_data}, caller)
+            found = query_run("inventory.explain_packet", {"site": site.name, **form.query()}, caller)
             results = [_shown(entry, devices.get(entry["device"])) for entry in found["devices"]]
         except InvalidInputError as error:
-            field = error.field if error.field in form.fields else None
+            field = error.field if error.field in form.fields else {"name": "destination"}.get(error.field)
             form.add_error(field, f"{form[field].label} {error.limit}." if field else str(error))
     context: dict[str, Any] = {"form": form, "has_devices": bool(devices), "results": results}
     context["dropped_by"] = [each["device"] for each in results if each["verdict"] == "dropped"]

@@ -7,8 +7,15 @@ import socket
 
 import pytest
 
-from tests.device.wan.agent.internet_bed import SERVER, InternetBed
+from tests.device.wan.agent.internet_bed import HOST, SERVER, InternetBed
 
+# Prints the verdict of Explain a packet from the host to the Internet, and the guards that it meets.
+TRACE = f"""
+from nfvportal.datapath.linux.trace_records import Packet
+from nfvportal.datapath.linux.tracer import trace_packet
+trace = trace_packet(Packet(source="{HOST}", destination="{SERVER}", protocol="udp", destination_port=9))
+print(trace.verdict, *sorted({{event.table for event in trace.events if "guard_" in event.table}}))
+"""
 needs_root_and_wireguard = pytest.mark.skipif(
     os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"
 )

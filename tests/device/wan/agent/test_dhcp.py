@@ -7,9 +7,10 @@ import socket
 
 import pytest
 
-from apps.wan.agent.lan.dnsmasq import NameServer, dhcp_lines
+from apps.wan.agent.lan.dnsmasq import dhcp_lines
 from apps.wan.agent.lan.leases import LeaseFile, parse_leases
 from apps.wan.agent.lan.name_servers import NameServerWatch
+from apps.wan.agent.shared.name_servers import NameServer
 from apps.wan.engine.dhcp_options import check_option
 from apps.wan.formats.lan_spec import Dhcp, Host, LanSpec, Network
 from nfvportal.common.errors import InvalidInputError

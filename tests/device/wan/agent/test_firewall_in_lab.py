@@ -167,6 +167,16 @@ def test_another_branchs_global_prefix_does_not_leave_by_a_provider(bed):
     assert bed.arrives("net", "2001:db8:1::1", origin="host")
 
 
+def test_a_headquarters_keeps_a_former_branch_network_off_its_provider(bed):
+    bed.apply("local")
+    wait_until(lambda: bed.arrives("net", PRIVATE_SERVER, origin="office"), "the default route takes it")
+    lost = {"rejected_prefixes": [f"{PRIVATE_SERVER}/32"]}
+    bed.apply("local", headquarters=lost)
+    assert not bed.arrives("net", PRIVATE_SERVER, origin="office")
+    bed.apply("local", headquarters=lost | {"served_prefixes": [f"{PRIVATE_SERVER}/32"]})
+    assert bed.arrives("net", PRIVATE_SERVER, origin="office"), "a remote prefix places it behind the uplink"
+
+
 def test_a_branch_stays_closed_without_its_site_pair(bed):
     bed.apply("local", lan=GUESTS)
     kept = {

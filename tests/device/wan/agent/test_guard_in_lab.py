@@ -10,7 +10,7 @@ import pytest
 
 from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
 from tests.device.wan.agent.internet_bed import FIBER, HOST, LTE, SERVER, InternetBed
-from tests.device.wan.agent.internet_probes import connects, datagram_source
+from tests.device.wan.agent.internet_probes import TRACE, connects, datagram_source
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 
@@ -18,12 +18,6 @@ pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"),
 ]
 OPEN_PORT, CLOSED_PORT, MODEM = 22, 23, "192.168.1.1"
-TRACE = f"""
-from nfvportal.datapath.linux.trace_records import Packet
-from nfvportal.datapath.linux.tracer import trace_packet
-trace = trace_packet(Packet(source="{HOST}", destination="{SERVER}", protocol="udp", destination_port=9))
-print(trace.verdict, *sorted({{event.table for event in trace.events if "guard_" in event.table}}))
-"""
 
 
 @pytest.fixture

@@ -295,7 +295,7 @@ def test_a_gateway_that_starts_with_another_ones_leases_keeps_them(bed):
     assert "10.1.3.1" not in bed.run("a", "ip address"), "what the agent created is gone"
     assert "10.1.1.1/24" in bed.run("a", "ip address"), "what the system configured stays"
     apply(bed, lan=lan(dhcp=DHCP, leases=[{"mac": MAC, "address": DHCP["last"], "name": "phone"}]))
-    assert resolve(bed.open("guest"), "10.1.3.1", "phone.guests.lan", 5) == DHCP["last"]
+    assert resolve(bed.open("host"), "10.1.1.1", "phone.guests.lan", 5) == DHCP["last"]
     assert dhcp_lease(bed.new_socket("guest", socket.AF_INET, socket.SOCK_DGRAM), MAC).address == DHCP["last"]
 
 

@@ -1,6 +1,7 @@
 """Reserved packets in a real kernel, beside the gateway's other features."""
 
 import asyncio
+import contextlib
 import json
 import shutil
 import socket
@@ -165,3 +166,36 @@ def test_probes_pass_both_queues_of_a_wireguard_link(tmp_path):
     ):
         for name in ("a.sent", "b.sent", "a.answered"):
             wait_until((tmp_path / name).exists, name)
+
+
+def relayed(port):
+    """Return the interfaces by which a SYN leaves that the proxy sends for a host of another branch."""
+    with (
+        socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x0800)) as wire,
+        socket.socket() as proxy,
+    ):
+        proxy.setsockopt(socket.SOL_IP, socket.IP_TRANSPARENT, 1)
+        proxy.bind(("10.3.1.10", 0))
+        proxy.setblocking(False)
+        proxy.connect_ex(("10.1.1.10", port))
+        wire.settimeout(0.1)
+        found = set()
+        with contextlib.suppress(TimeoutError):
+            while True:
+                data, (name, *_) = wire.recvfrom(2048)
+                if data[12:16] == ip_address("10.3.1.10").packed:
+                    found.add(name.removesuffix("-far"))
+        return found
+
+
+@in_namespace
+def test_a_connection_that_the_proxy_passes_to_another_branch_keeps_to_its_reservation(tmp_path):
+    pinned = PINNED | {"matches": [{"protocol": "tcp", "branch_ports": "22"}]}
+
+    async def body(gateway, _):
+        ip("-4 address flush dev lan0")
+        ip("address add 10.2.0.1/24 dev lan0")
+        await gateway.apply(SPEC | {"side": "b", "reservations": [pinned]})
+        assert (relayed(22), relayed(80)) == ({"wan2"}, {"wan1"})
+
+    with_gateway(tmp_path, body)

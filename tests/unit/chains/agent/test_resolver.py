@@ -22,7 +22,7 @@ class Wire:
     """A resolver, and the messages that it sent at each side."""
 
     def __init__(self, *addresses: ChainAddress) -> None:
-        self.bench = Bench(*(one.path for one in addresses))
+        self.bench = Bench(*addresses)
         self._sent: list[tuple[int, bytes]] = []
         self.resolver = Resolver(self.bench.plane.host_tables, lambda *sent: self._sent.append(sent))
         self.resolver.follow(addresses, 0.0)

@@ -10,6 +10,8 @@ from apps.chains.seeds import catalogue_seed
 from apps.chains.selectors import overlaps_of
 from apps.chains.services.setting_alarms import settings_check
 from apps.wan.models.lan import LanNetwork
+from apps.wan.services.pairs import pair_save
+from apps.wan.services.subnets import Subnet, subnets_of
 from nfvportal.agent.ports import RoutedPort
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
@@ -122,6 +124,32 @@ def test_a_nat_and_a_denial_that_it_would_hide_exclude_each_other(attached, rule
     deployed(chain)
     with pytest.raises(ConfigError, match=r"nat of the chain edge translates 10\.11\.1\."):
         deny(rules, blocked)
+
+
+def deny(rule):
+    settings = {"gateway": GATEWAY, "zone_policy": "shop"}
+    apply({"wan.zone_policies": [{"name": "shop", "rules": [rule]}], "wan.lan_settings": [settings]})
+
+
+def test_a_network_is_not_renumbered_into_a_denial_that_a_nat_hides(attached):
+    deployed(runnable("edge", ("nat",), attachment=GATEWAY, match={"networks": ["lan"]}))
+    deny("deny 10.11.9.7 to any")
+    with pytest.raises(ConfigError, match=r"nat of the chain edge translates 10\.11\.9\.7"):
+        apply({"wan.networks": [LAN | {"address": "10.11.9.1/24", "dhcp_range": ""}]})
+
+
+@pytest.mark.parametrize("is_denied_first", [False, True])
+def test_a_nat_does_not_hide_a_systems_lan_from_its_zone(attached, is_denied_first):
+    def add_lan():
+        pair = attached.pairs_a.get()
+        added = Subnet(index=9, prefix="10.11.9.0/24", is_default=False, home=None)
+        pair_save(pair=pair, subnets=[*subnets_of(pair), added], actor="test")
+
+    deployed(runnable("edge", ("nat",), attachment=GATEWAY, match={"src": "10.11.0.0/16"}))
+    steps = [add_lan, lambda: deny("deny zone:trusted to internet tcp:25")]
+    steps.pop(is_denied_first)()
+    with pytest.raises((ConfigError, InvalidInputError), match=r"translates 10\.11\.9\.0/24"):
+        steps[0]()
 
 
 def test_the_agent_bridges_no_routed_port_and_inspects_a_network_before_its_spec_names_it():

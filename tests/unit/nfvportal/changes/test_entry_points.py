@@ -79,6 +79,7 @@ FEWEST = {
         "action": "chains.apply",
         "arguments": {"chain": "c"},
     },
+    "block_lists": {"name": "added"},
     "users": {"name": "added"},
     "wan.networks": {**AT_SHOP, "name": "added", "interface": "lan1", "address": "10.11.2.1/24"},
     "wan.site_pairs": PAIR,

@@ -48,6 +48,7 @@ CASES = {
     "chains.nf_types": ("spare", "title", "A", "B"),
     "chains.attachment_points": ("wire", "lan_interface", "a", "b"),
     "chains.appliances": ("fw", "probe_port", 7, 8),
+    "block_lists": ("ads", "fetch_every_h", 7, 8),
     "chains.rule_sets": ("open", "pause_s", 7, 8),
     "chains.chains": ("spare", "title", "A", "B"),
     "chains.signature_overrides": ("", "note", "A", "B"),

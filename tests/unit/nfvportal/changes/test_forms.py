@@ -15,8 +15,10 @@ from nfvportal.portal.config.models import ChangeSet
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.config.services import config_export
 from nfvportal.portal.inventory.models import Link
+from nfvportal.portal.notices.models import Recipient
 from tests.support.configuration import apply, exported
 from tests.support.form_pages import FormPage
+from tests.support.people import session_client
 from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page
 from tests.unit.wan.shop_lan import GUESTS, add, device, lan_of
 
@@ -146,3 +148,12 @@ def test_forms_do_not_wait_for_an_import(admin, policy, monkeypatch):
         done.result()
     network.save()
     assert lan_of().networks[0].address == "10.11.9.1/24"
+
+
+@pytest.mark.parametrize("section", ["users", "recipients"])
+def test_a_list_shows_what_is_deactivated(db, section):
+    root = session_client("admin", name="root", is_superuser=True)
+    rows = {"users": User.objects.create_user("ann"), "recipients": Recipient.objects.create(name="ann")}
+    before = FormPage(root, f"/config/objects/{section}/").text
+    type(rows[section]).objects.filter(pk=rows[section].pk).update(is_active=False)
+    assert FormPage(root, f"/config/objects/{section}/").text != before

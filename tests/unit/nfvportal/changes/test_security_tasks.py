@@ -5,85 +5,43 @@ import re
 import pytest
 from django.utils import timezone
 
-from apps.chains.engine.nfs.shipped import shipped_types
-from apps.chains.mapping import definition_of
 from apps.chains.models import AttachmentPoint, Chain, ChainDrop, DeploymentRequest, RuleSet, ServerReport
-from apps.chains.seeds import catalogue_seed
 from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import missing_preparation
 from apps.chains.services.telemetry import server_samples_ingest
 from apps.wan.models.history import DeniedConnection, LanHost
 from apps.wan.models.lan import LanSettings
-from nfvportal import __version__
 from nfvportal.portal.config.models import ChangeSet
 from nfvportal.portal.inventory.models import Device, Site
-from tests.support.chains import agent_event, deployed, devices_answer, server_columns, servers_report
+from tests.support.chains import agent_event, devices_answer, server_columns
 from tests.support.configuration import apply, exported
 from tests.support.devices import desired_spec
 from tests.support.form_pages import FormPage
 from tests.unit.nfvportal.changes.edit_pages import restricted
-
-GATEWAY = "shop-gw"
-BLOCK, PREVENT = (f"/chains/tasks/{name}/?site=shop" for name in ("block-websites", "intrusion-prevention"))
-GUESTS = {"gateway": GATEWAY, "name": "guests", "interface": "lan1", "address": "10.77.0.1/24"}
-FIREWALL = {"name": "wall", "type": "firewall", "params": {"default": "allow"}}
-NAT = {"name": "nat", "type": "nat", "params": {"inside": "10.0.0.0/8", "public": "203.0.113.5"}}
-IPS = {"name": "ips", "type": "suricata_ips", "params": {}}
-MONITOR = {"name": "count", "type": "monitor"}
-FILTER = {"name": "filter", "type": "url_filter", "params": {"blocked": ["old.test"]}}
+from tests.unit.nfvportal.changes.security_tab import (
+    BLOCK,
+    FILTER,
+    FIREWALL,
+    GATEWAY,
+    GUESTS,
+    IPS,
+    MONITOR,
+    NAT,
+    PREVENT,
+    attach,
+    chains,
+    deploy_requested,
+    functions,
+    live,
+    online_gateway,
+    revert,
+    tab,
+)
 
 
 @pytest.fixture(autouse=True)
 def gateway(admin):
-    catalogue_seed()
-    apply({"wan.networks": [GUESTS]})
-    Device.objects.filter(name=GATEWAY).update(status="online", agent_version=__version__)
-    return Device.objects.get(name=GATEWAY)
-
-
-def attach(**point):
-    roles = ["wan.gateway", "chains.classifier", "chains.server"]
-    point = {
-        "device": GATEWAY,
-        "mode": "routed",
-        "lan_interface": "lan0",
-        "covers_all_networks": True,
-    } | point
-    apply({"devices": [{"name": GATEWAY, "roles": roles}], "chains.attachment_points": [point]})
-    servers_report(*shipped_types())
-
-
-def live(name, *nfs, **fields):
-    apply(
-        {
-            "chains.chains": [
-                {"name": name, "attachment": GATEWAY, "rate_pps": 100, "nfs": list(nfs), **fields}
-            ]
-        }
-    )
-    return deployed(Chain.objects.get(name=name))
-
-
-def deploy_requested():
-    for request in DeploymentRequest.objects.all():
-        deployed(request.chain)
-        request.delete()
-
-
-def chains():
-    return {row.name: definition_of(row) for row in Chain.objects.all()}
-
-
-def functions(name):
-    return [(nf["type"], nf["params"].get("networks")) for nf in chains()[name]["nfs"]]
-
-
-def tab(client):
-    return FormPage(client, f"{Site.objects.get(name='shop').get_absolute_url()}security/").text
-
-
-def revert(admin):
-    FormPage(admin, f"{ChangeSet.objects.latest('pk').get_absolute_url()}revert/").confirm()
+    return online_gateway()
 
 
 def test_a_gateway_without_chains_gets_all_it_needs_and_a_revert_removes_it(admin):
@@ -159,7 +117,8 @@ def test_an_ips_that_the_traffic_passes_gets_the_settings_and_no_copy(admin):
     ]
     params = chains()["edge"]["nfs"][1]["params"]
     assert (params["rule_sets"], params["drop_severity"]) == ([RuleSet.objects.get().name], "low")
-    assert "The rule set et-open has no rules yet. Its earlier version is live." in tab(admin)
+    deploy_requested()
+    assert "waiting The rule set et-open has no rules yet. The rest is live." in tab(admin)
 
 
 @pytest.mark.parametrize(
@@ -259,7 +218,7 @@ def test_a_tag_selects_sites_and_those_without_the_network_are_named(admin):
     ("fields", "error"),
     [
         ({"websites": "<b>"}, "is not a name such as example.com"),
-        ({"websites": ""}, "required"),
+        ({"websites": ""}, "Enter a website, or select a list"),
         ({"site": "nowhere"}, "There is no site"),
         ({"site": ""}, "Enter a site"),
         ({"networks": ["other"]}, "None of these sites has one of these networks"),
@@ -326,7 +285,7 @@ def test_a_website_is_unblocked_after_later_changes(admin):
     deploy_requested()
     unblock = BLOCK.replace("block", "unblock")
     assert "Unblock websites" in tab(admin)
-    assert "is not blocked at this site" in FormPage(admin, unblock).send(others="news.test").errors
+    assert "No entry blocks news.test itself" in FormPage(admin, unblock).send(others="news.test").text
     FormPage(admin, unblock).save(websites=["games.test"])
     assert chains()["shop-web-filter"]["nfs"][0]["params"] == {"blocked": ["video.test"], "blocks_quic": True}
     assert "Revert the later change first" in FormPage(admin, f"{block.get_absolute_url()}revert/").text

@@ -146,7 +146,9 @@ def test_a_branch_goes_with_everything_that_belongs_to_it(busy, admin):
         assert not model.objects.exists()
     assert not Alarm.objects.filter(closed_at=None, opened_at__isnull=False).exists()
     assert not reserved("hq-gw")
-    assert "10.100.1." not in str([desired_spec(name, "wan.gateway") for name in ("hq-gw", "b2-gw")])
+    specs = [desired_spec(name, "wan.gateway") for name in ("hq-gw", "b2-gw")]
+    assert "10.100.1." in str(specs[0]["firewall"].pop("rejected_prefixes")), "it stays off the providers"
+    assert "10.100.1." not in str(specs)
     assert desired_spec("m2", "cluster.server")["servers"][0]["members"].keys() == {"m2", "m3", "m4"}
     assert device_identify(token).identity.is_former
     entries = AuditEntry.objects.filter(actor="session-admin")

@@ -55,6 +55,7 @@ WORK = [
     ("inventory.store_summaries", [row("inventory.QueuedSummary")]),
     ("jobs.sweep", [row("jobs.Job", state="queued")]),
     ("jobs.sweep", [row("jobs.Job", state="running")]),
+    ("lists.sweep", [row("lists.BlockList", url="https://lists.example/a")]),
     ("netbox.sweep", [row("netbox.Source", interval_s=600)]),
     ("notices.sweep", [row("notices.Notice", retry_at=NOW)]),
     ("notices.sweep", [RECIPIENT, INCIDENT]),

@@ -6,12 +6,14 @@ from typing import Any
 import pytest
 from django.contrib.auth.models import User
 
+from apps.chains.models import Chain
+from apps.cluster.models import Cluster
 from nfvportal.plugins import AlarmKind
 from nfvportal.portal.alarms import services as alarms
 from nfvportal.portal.alarms.incidents import incidents_sweep
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.alarms.models import Alarm, Incident
-from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.models import Device, Interface, Site
 from nfvportal.portal.notices.decisions import notices_write
 from nfvportal.portal.notices.models import Notice, Recipient, Silence
 from nfvportal.portal.notices.words import names_line
@@ -160,6 +162,44 @@ def test_escalation_stops_when_somebody_takes_any_alarm_of_it(night: Night) -> N
     alarms.alarm_release(alarm=alarm, user=ann)
     night.pass_(10)
     assert night.told("boss") == [("opened", "bonn and ulm lost every line")]
+
+
+def test_a_critical_alarm_needs_its_own_acknowledgement(night: Night) -> None:
+    recipient_make()
+    recipient_make("boss", delay_s=300, only_untaken=True)
+    report("ulm", "test.down")
+    night.pass_(90)
+    alarms.alarm_take(alarm=Alarm.objects.get(), user=User.objects.create_user("ann"))
+    night.pass_(300)
+    report("ulm", "test.cut")
+    night.pass_(200)
+    assert "Not acknowledged" in Notice.objects.get(what="grown").text
+    assert night.told("boss") == []
+    night.pass_(200)
+    assert (night.told("boss"), Incident.objects.count()) == ([("opened", "ulm lost every line")], 1)
+
+
+@pytest.mark.parametrize("thing", ["cluster", "chain", "device"])
+def test_the_alarm_of_a_thing_follows_the_window_and_the_filter_of_its_site(night: Night, thing: str) -> None:
+    ulm, bonn = (Site.objects.create(name=name) for name in ("ulm", "bonn"))
+    device = Device.objects.create(name="box", site=ulm)
+    Interface.objects.create(device=device, name="eth0", addresses=["10.0.0.7/24"])
+    rows = {
+        "cluster": Cluster.objects.create(name="control", endpoints=["http://10.0.0.7:2379"]),
+        "chain": Chain.objects.create(name="edge", definition={"attachment": "box"}),
+        "device": device,
+    }
+    for site in (ulm, bonn):
+        recipient_make(site.name).sites.set([site])
+    Silence.objects.create(reason="Work", site=ulm, starts_at=START, ends_at=START + timedelta(minutes=5))
+    recipient_make()
+    device_id = device.pk if thing == "device" else None
+    key = f"{thing}:{rows[thing].pk}/part"
+    alarms.alarm_report(kind="test.odd", key=key, subject="it", words="Look.", device_id=device_id)
+    night.pass_(240, every_s=60)
+    assert night.told() == []
+    night.pass_(120, every_s=60)
+    assert [len(night.told(name)) for name in ("noc", "ulm", "bonn")] == [1, 1, 0]
 
 
 def test_escalation_comes_for_an_outage_that_goes_on_and_off(night: Night) -> None:

@@ -12,7 +12,7 @@ from django.test import Client, RequestFactory
 from nfvportal.plugins import NavItem
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.models import SiteLimit
-from nfvportal.portal.config.changes.settings_area import REPLACED_SECTIONS
+from nfvportal.portal.config.changes.settings_area import OWN_PAGES, REPLACED_SECTIONS
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.overview.navigation.menu import branches, menu_of
 from nfvportal.portal.overview.search_tasks import search_pages, search_tasks
@@ -106,11 +106,13 @@ def test_settings_explain_every_section_and_hold_the_administration() -> None:
     pages = [page for listed in groups.values() for page in listed]
     assert all(page.description for page in pages)
     sections = set(registry().config_sections) - set(REPLACED_SECTIONS)
-    assert {page.url for page in pages} >= {f"/config/objects/{name}/" for name in sections}
+    assert {page.url for page in pages} >= {
+        OWN_PAGES.get(name, f"/config/objects/{name}/") for name in sections
+    }
     titles = {page.title for page in pages}
     assert titles >= {"Users", "Notifications", "Configuration files", "NetBox", "Audit log", "Admin"}
-    security = {page.url.split("/")[3] for page in groups["Firewall and security"]}
-    assert security >= {"wan.zone_policies", "chains.rule_sets"}
+    security = {page.url.split("/")[-2] for page in groups["Firewall and security"]}
+    assert security >= {"wan.zone_policies", "chains.rule_sets", "lists"}
     account = response.text.partition('class="user-menu"')[2].partition("</details>")[0]
     assert re.findall(r'href="([^"]+)"', account) == ["/second-factor/", "/tokens/"]
 

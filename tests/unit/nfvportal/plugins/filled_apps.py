@@ -27,6 +27,8 @@ from apps.wan.services.routing import neighbour_save, routing_save
 from apps.wan.services.standbys import standby_add
 from nfvportal.portal.inventory.models import Device, Link, Site
 from nfvportal.portal.inventory.services import entity_save
+from nfvportal.portal.lists.models import BlockList
+from nfvportal.portal.lists.services import list_save
 from tests.support.chains import box_make, deployed, type_body
 from tests.support.configuration import apply
 from tests.support.consensus import client_make
@@ -195,6 +197,12 @@ def chains_fill(actor):
     chain_create(definition=definition_parse(draft), actor=actor)
     source = {"name": "open", "url": "https://rules.example.com/a.tar.gz", "fetch_every_h": 6}
     rule_set_save(row=RuleSet(), fields={**source, "stage_size": 3, "pause_s": 5}, actor=actor)
+    for fields in (
+        {"name": "ads", "url": "https://lists.example.com/ads.txt", "fetch_every_h": 6},
+        {"name": "typed", "entries": "zip\n# a comment", "allows_public_suffixes": True},
+        {"name": "abroad", "kind": "addresses", "countries": ["AQ"]},
+    ):
+        list_save(row=BlockList(), fields=fields, actor=actor)
     for chain in ("*", "secure"):
         fields = {"sid": 2012647, "action": "disabled", "chain": chain, "note": "Dropbox"}
         override_save(row=SignatureOverride(), fields=fields, actor=actor)

@@ -176,7 +176,7 @@ def _routed(attachment: Attachment, macs: Mapping[str, str]) -> Iterator[str]:
 
 
 def _diversion(attachment: Attachment, lan: str) -> Iterator[str]:
-    """Divert exactly the IP packets that the machine forwards from or to one LAN interface.
+    """Divert exactly the IP packets that the machine forwards from or to one LAN interface, and perhaps its DNS.
 
     The machine's addresses are looked up for each packet, so they may change while the agent is down.
     """
@@ -184,6 +184,9 @@ def _diversion(attachment: Attachment, lan: str) -> Iterator[str]:
     suffix, public = (f"_{label}", "") if label else ("", ", ".join(attachment.public_addresses))
     # Other VLANs are other interfaces. The kernel treats VLAN 0 as untagged, however many such tags there are.
     other_vlans = f"@ll,96,16 {_TAGS} @ll,116,12 != 0 accept"
+    to_chain = (f"{_DESTINATION_MAC} set {label} " if label else "") + f'fwd to "{LAN_END}"'
+    from_stack = (f"{_SOURCE_MAC} set {label} " if label else "") + f'fwd to "{STACK_END}"'
+    dns = "meta l4proto { tcp, udp }" if lan in attachment.resolver_lans else ""
     yield chain(
         f"from_lan{suffix}",
         CHAIN_INGRESS.on(lan),
@@ -197,9 +200,9 @@ def _diversion(attachment: Attachment, lan: str) -> Iterator[str]:
         f"meta protocol {_TAGS} drop",
         "meta protocol != { ip, ip6 } accept",
         "ip6 daddr fe80::/10 accept",
+        dns and f"{dns} th dport 53 {to_chain}",
         f"fib daddr type {_NOT_FORWARDED} accept",
-        f"{_DESTINATION_MAC} set {label}" if label else "",
-        f'fwd to "{LAN_END}"',
+        to_chain,
     )
     yield chain(
         f"to_lan{suffix}",
@@ -213,9 +216,9 @@ def _diversion(attachment: Attachment, lan: str) -> Iterator[str]:
         f'arp daddr ip {{ {public} }} fwd to "{STACK_END}"' if public else "",
         "meta protocol != { ip, ip6 } accept",
         "ip6 saddr { ::, fe80::/10 } accept",
+        dns and f"{dns} th sport 53 {from_stack}",
         f"fib saddr type {_NOT_FORWARDED} accept",
-        f"{_SOURCE_MAC} set {label}" if label else "",
-        f'fwd to "{STACK_END}"',
+        from_stack,
     )
 
 

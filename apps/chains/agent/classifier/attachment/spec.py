@@ -25,6 +25,7 @@ class Attachment:
         public_addresses: IPv4 addresses that NATs translate to; routed mode only.
         virtual_addresses: those of load balancers; routed mode only.
         others: further LAN interfaces; routed mode only.
+        resolver_lans: the LAN interfaces whose DNS with the machine itself is diverted too.
         has_standby: whether this is one of two machines, of which only the active one gets traffic.
     """
 
@@ -37,6 +38,7 @@ class Attachment:
     virtual_addresses: tuple[str, ...] = ()
     others: tuple[str, ...] = ()
     has_standby: bool = False
+    resolver_lans: tuple[str, ...] = ()
 
     @property
     def lans(self) -> tuple[str, ...]:
@@ -107,6 +109,7 @@ def parse_attachment(spec: Mapping[str, Any]) -> Attachment | None:
         virtual_addresses=_texts(one.address for one in addresses if one.backends),
         others=tuple(sorted(set(point.other_ingress) - {lan})),
         has_standby=point.has_standby,
+        resolver_lans=point.resolver_ingress,
     )
 
 

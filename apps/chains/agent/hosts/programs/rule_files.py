@@ -141,7 +141,9 @@ class _Rewriter:
         is_severe = (
             self._drop_severities and rule_text.severity_of(rule, self._classes) in self._drop_severities
         )
-        return bool(is_named or is_severe) and not rule_text.is_silent(rule)
+        return bool(is_named or is_severe) and not (
+            rule_text.is_silent(rule) or rule_text.counts_matches(rule)
+        )
 
     def _changed(self, rule: str, chosen: str) -> str:
         if action := (self._actions and self._actions.get(rule_text.sid_of(rule))) or chosen:

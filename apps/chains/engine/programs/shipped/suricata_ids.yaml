@@ -147,12 +147,14 @@ output:
     set:
       rules_loaded: "{{ stats.detect.engines.0.rules_loaded }} - 1" # without the last of portal.rules
       rules_failed: "{{ stats.detect.engines.0.rules_failed }}"
+      frames: "{{ stats.decoder.pkts }}"
       flows: "{{ stats.flow.total }}"
       capture_drops: "{{ stats.capture.kernel_drops }}"
       stream_gaps: "{{ stats.tcp.reassembly_gap }}"
       memcap_drops: "{{ stats.tcp.segment_memcap_drop }}"
       unparsed_flows: "{{ stats.app_layer.error }}"
       unparsed_packets: "{{ stats.decoder.invalid }} + {{ stats.flow.memcap }} + {{ stats.tcp.ssn_memcap_drop }}"
+progress: frames
 log: {file: eve.json, max_mb: 50, omit: '"event_type":"stats"|"gid":200000005[46],'}
 
 links:

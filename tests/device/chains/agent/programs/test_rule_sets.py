@@ -116,6 +116,7 @@ def test_alert_rules_drop_by_set_file_or_severity(folder, tmp_path):
         "MINOR": "metadata:signature_severity Minor;",
         "LOW": "",
         "QUIET": "noalert;",
+        "NTH": "priority:1; threshold: type threshold, track by_src, count 1, seconds 60;",
     }
     rules = [
         rule(word, sid, more).replace("drop", "alert") for sid, (word, more) in enumerate(options.items(), 1)

@@ -31,7 +31,8 @@ def test_every_type_that_runs_has_a_schema() -> None:
 @pytest.mark.parametrize("implementation", SCHEMAS)
 def test_every_parameter_is_documented(implementation: str) -> None:
     properties = SCHEMAS[implementation]["properties"]
-    assert set(properties) - {"networks"} == accepted_keys(implementation, {"bogus": 1})
+    for_the_portal, from_the_portal = {"networks", "filters_dns", "allows_public_suffixes"}, {"resolvers"}
+    assert set(properties) - for_the_portal == accepted_keys(implementation, {"bogus": 1}) - from_the_portal
     for key, one in properties.items():
         if columns := one.get("items", {}).get("properties"):
             assert set(columns) == accepted_keys(implementation, {key: [{"bogus": 1}]})

@@ -12,6 +12,7 @@ from apps.chains.engine.fields import Field
 from apps.chains.engine.nfs.url_filter import UrlFilter
 from apps.chains.engine.nfs.web_requests import Phase, scan
 from apps.chains.engine.packets.protocols import UDP
+from apps.chains.engine.packets.replies import REJECTION
 from tests.unit.chains.engine.nfs.making import packet
 
 BLOCKED = {"blocked": ["bad.example", "https://news.example/private", "bücher.example"]}
@@ -54,6 +55,10 @@ def passes(nf, offset, data, flags=0x10):
     segment.set(Field.TCP_SEQ, (FIRST + offset) % 2**32)
     segment.set(Field.TCP_FLAGS, flags)
     return nf.process(segment, 0)
+
+
+def refuses(nf, host, path="", source="10.0.0.1"):
+    return bool(nf.policy.verdict(4, packet(source, "192.0.2.1").flow_key(), host, path))
 
 
 def connected():
@@ -116,7 +121,7 @@ def test_blocked_hosts_and_paths() -> None:
         ("news.example", "/public", False),
         ("news.example", "", False),
     ):
-        assert nf.is_refused(host, path) == is_refused, (host, path)
+        assert refuses(nf, host, path) == is_refused, (host, path)
 
 
 def test_a_blocked_connection_stays_blocked_until_its_ports_are_used_again():
@@ -191,5 +196,33 @@ def test_quic_of_other_versions(start, port, is_passing):
 @pytest.mark.parametrize("name", ["straße.example", "STRAẞE.example", "βόλος.example", "Bücher\u3002example"])
 def test_international_names_are_spelled_as_clients_do(name):
     nf = UrlFilter({"blocked": [name]})
-    assert nf.is_refused(idna.encode(name, uts46=True).decode(), "/")
-    assert not nf.is_refused("strasse.example", "/")
+    assert refuses(nf, idna.encode(name, uts46=True).decode(), "/")
+    assert not refuses(nf, "strasse.example", "/")
+
+
+def test_a_blocked_request_gets_a_reset_and_names_its_entry():
+    nf = connected()
+    assert not passes(nf, 0, hello(b"www.bad.example"))
+    assert nf.reply is REJECTION
+    assert [each[1:] for each in nf.refusals] == [("www.bad.example", "bad.example in the blocked websites")]
+
+
+@pytest.mark.parametrize("opening", [hello(b"video.example"), get("video.example")])
+def test_a_new_list_ends_an_open_download(opening):
+    nf = connected()
+    assert passes(nf, 0, opening)
+    nf.use_policy({"lists": ["ads"]}, {"ads": {"other.example": True}}, ["1"])
+    assert passes(nf, len(opening), b"")
+    nf.use_policy({"lists": ["ads"]}, {"ads": {"video.example": True}}, ["2"])
+    assert not passes(nf, len(opening), b"")
+    assert nf.refusals.pop().reason == "video.example in the list ads"
+
+
+def test_exceptions_win_by_name_and_by_network():
+    nf, allowed = UrlFilter({}), ["help.bad.example", "ads.example in 10.0.1.0/24", "* in 10.0.2.0/24"]
+    params = {"blocked": ["bad.example", "x.help.bad.example"], "lists": ["ads"], "allowed": allowed}
+    nf.use_policy(params, {"ads": {"ads.example": True}})
+    names = ("bad.example", "x.help.bad.example", "ads.example")
+    assert [refuses(nf, name) for name in names] == [True, False, True]
+    assert [refuses(nf, name, source="10.0.1.5") for name in names] == [True, False, False]
+    assert nf.process(packet("10.0.2.5", "192.0.2.1", payload=get("bad.example")), 0)

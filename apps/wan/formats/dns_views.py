@@ -1,0 +1,58 @@
+"""What each network gets from the gateway's resolver.
+
+Only hosts that get all names, unfiltered, ask the resolver itself. The zones' rules redirect the others to a *view*: a
+small resolver on a port of its own.
+"""
+
+from typing import Final, NamedTuple
+
+from apps.wan.engine.name_access import Access, name_access
+from apps.wan.engine.site_prefixes import containing
+from apps.wan.formats.lan_spec import MAX_NETWORKS, LanSpec, Network
+from nfvportal.common.name_lists import NameFilter
+
+_PER_NETWORK: Final = 8
+VIEW_PORTS: Final = range(20_100, 20_100 + _PER_NETWORK * MAX_NETWORKS)
+
+
+class View(NamedTuple):
+    """``port`` is 0 for hosts that are not redirected. ``filters`` apply to public names."""
+
+    network: Network
+    access: Access
+    filters: tuple[NameFilter, ...]
+    port: int
+
+
+def filters_of(lan: LanSpec, network: Network) -> tuple[NameFilter, ...]:
+    """Return the web filters that the resolver enforces in a network."""
+    return tuple(each for each in lan.filters if network.name in each.allowed and lan.has_resolver)
+
+
+def views_of(lan: LanSpec, network: Network) -> dict[str, View]:
+    """Return source prefix -> view, in the order of ``name_access``."""
+    first, views = VIEW_PORTS[_PER_NETWORK * lan.networks.index(network)], {}
+    for prefix, access in name_access(
+        network.name, network.zone, network.prefixes, lan.rules, lan.sites or {}
+    ).items():
+        filters = filters_of(lan, network) if Access.PUBLIC in access else ()
+        is_redirected = access is not Access.NONE and (bool(filters) or access is not Access.ALL)
+        views[prefix] = View(network, access, filters, (first + 2 * access + bool(filters)) * is_redirected)
+    return views
+
+
+def view_of(lan: LanSpec, address: str) -> View | None:
+    """Return the view of a host in one of the networks."""
+    for network in (each for each in lan.networks if lan.has_resolver and containing(address, each.prefixes)):
+        return next(
+            view
+            for prefix, view in views_of(lan, network).items()
+            if not prefix or containing(address, [prefix])
+        )
+    return None
+
+
+def running_views(lan: LanSpec) -> list[View]:
+    """Return the views that have a port, each once."""
+    views = (each for network in lan.networks if lan.has_resolver for each in views_of(lan, network).values())
+    return list({each.port: each for each in views if each.port}.values())

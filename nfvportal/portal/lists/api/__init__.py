@@ -1,0 +1,1 @@
+"""REST of block lists."""

@@ -1,0 +1,58 @@
+"""The configuration section of block lists."""
+
+from collections.abc import Mapping
+
+from django import forms
+from django.db.models import QuerySet
+
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.lists.api.views import BlockListSerializer
+from nfvportal.portal.lists.models import BlockList
+from nfvportal.portal.lists.services import list_delete, list_save
+from nfvportal.portal.web.pages.form_layout import Step
+from nfvportal.portal.web.pages.widgets import ListField, TextField
+
+SKIPPED_SHOWN = 5
+
+
+class BlockLists(Section):
+    """Lists of names for web filters, and of addresses for zone rules. Uploaded files are not configuration."""
+
+    serializer = BlockListSerializer
+    unrecorded = ("url",)
+    unordered = ("countries",)
+    manual = "lists.md"
+    loses = "versions and uploaded file"
+    steps = (
+        Step("List", ["name", "kind"]),
+        Step("Source", ["url", "entries", "countries"], "Fill in one, or none to upload a file afterwards."),
+        Step("Options", ["fetch_every_h", "allows_public_suffixes"]),
+    )
+
+    def rows(self) -> QuerySet[BlockList]:
+        """Return all lists."""
+        return BlockList.objects.all()
+
+    def save(self, row: BlockList | None, fields: Data) -> BlockList:
+        """Create or change a list, and warn of the typed lines that it skips."""
+        saved = list_save(row=row or BlockList(), fields=fields, actor=self.actor)
+        if saved.entries and "entries" in fields and saved.current:
+            self.warnings += skipped_warnings(saved.current.skipped, saved.current.skipped_count)
+        return saved
+
+    def delete(self, row: BlockList) -> None:
+        """Delete one that nothing uses."""
+        list_delete(row=row, actor=self.actor)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return a large input for the entries."""
+        return {
+            "entries": TextField(widget=forms.Textarea({"rows": 8, "spellcheck": "false"})),
+            "countries": ListField(),
+        }
+
+
+def skipped_warnings(lines: list[str], count: int) -> list[str]:
+    """Return a sentence for each of the first skipped lines, and one for the others."""
+    more = [f"Skipped {count - SKIPPED_SHOWN:,} more lines."] if count > SKIPPED_SHOWN else []
+    return [*(f"Skipped {line}." for line in lines[:SKIPPED_SHOWN]), *more]
