@@ -28,6 +28,7 @@ from apps.chains.models import (
 )
 from apps.chains.seeds import builtin_types
 from apps.chains.selectors.appliances import deployments_using
+from apps.chains.selectors.nf_lines import nf_lines, schemas_by_type
 from apps.chains.services.appliances import appliance_delete, appliance_save, default_type_fields
 from apps.chains.services.attachments import attachment_delete, attachment_needs, attachment_save
 from apps.chains.services.chains import chain_create, chain_delete, chain_update
@@ -61,6 +62,7 @@ from nfvportal.portal.config.section import Data, Edit, FieldPath, Section
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.pages.form_layout import Step
+from nfvportal.sdk.nf_parameters import Schema
 
 NOTE = "configuration"
 
@@ -310,7 +312,17 @@ class Chains(Section):
     reads, writes = Role.VIEWER, Role.OPERATOR
     editor = "/chains/new/"
     loses = "versions, plans and measurements"
-    labels = {"nfs": "Network functions"}
+    labels = {
+        "nfs": "Network functions",
+        "match": "Traffic",
+        "rate_pps": "Planned rate",
+        "packet_bytes": "Packet size in bytes",
+        "slo_p99_ms": "Latency target, p99",
+        "replan": "Replanning",
+        "attachment": "Attachment point",
+        "skips": "Skips the chains",
+        "live_version": "Live version",
+    }
     address_fields = ("match", "nfs")
     learned = ("deployed",)
 
@@ -326,6 +338,14 @@ class Chains(Section):
     def is_secret(self, path: FieldPath) -> bool:
         """NF settings are secret by their name, as in the database."""
         return len(path) > 3 and path[2] == "params" and SECRET.search(str(path[-1])) is not None
+
+    def item_lines(self, name: str, items: Sequence[Any]) -> list[str]:
+        """Compare NFs setting by setting."""
+        return [line for nf in items if name == "nfs" and nf for line in nf_lines(self, nf, self._schemas)]
+
+    @cached_property
+    def _schemas(self) -> dict[str, Schema]:
+        return schemas_by_type()
 
     def may_keep_secret(self, path: FieldPath, data: Data, stored: Data) -> bool:
         """Another type of NF could reveal it."""

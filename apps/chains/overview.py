@@ -7,29 +7,35 @@ from typing import Final
 from urllib.parse import urlencode
 
 from django.db.models import Avg, Count, FloatField, Func, Q
-from django.template.defaultfilters import pluralize
 from django.urls import reverse
 from django.utils import timezone
 
 from apps.chains.coverage import coverage_of
 from apps.chains.events import ChainRow
 from apps.chains.models import Chain, Deployment, LatencySample, NfType
-from apps.chains.selectors import chain_alarm_list, chain_list, chain_rows
+from apps.chains.selectors import chain_list, chain_rows
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
+from apps.chains.views.parts import Verdict
+from apps.chains.views.verdict import chain_statuses, status_cell
 from nfvportal.plugins.overview import Cell, Chart, Metric, SearchHit, SiteSection, State, Tile
-from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import AnyUser, Role, has_role
 from nfvportal.portal.inventory.models import DeviceStatus, Site
 
 CHART_WINDOW: Final = timedelta(minutes=5)
 CHART_STEP_S: Final = 5
 SITE_ROWS_MAX: Final = 20
+_FAULTS: Final[dict[State, str]] = {
+    "down": "critical",
+    "degraded": "with a warning",
+    "unknown": "without data",
+}
 
 
 def tile() -> Tile:
     """Return the state of all chains."""
-    live = _live_rows()
+    chains = list(chain_list().filter(deployments__is_active=True))
+    live = chain_rows(chains)
     servers = devices_with_role(SERVER_ROLE).aggregate(
         total=Count("pk"), online=Count("pk", filter=Q(status=DeviceStatus.ONLINE))
     )
@@ -43,18 +49,20 @@ def tile() -> Tile:
         Metric("Packets/s", f"{sum(rates_pps):,.0f}" if rates_pps else "–"),
         Metric("Worst p99", _latency(max(p99s_us, default=None))),
     ]
-    return Tile(*_state(live), metrics, _traffic_chart() if live else None)
+    return Tile(*_state(chain_statuses(chains)), metrics, _traffic_chart() if live else None)
 
 
 def site_chains(site: Site, user: AnyUser) -> SiteSection:
     """Return the live chains that run on devices of a site. Site-restricted users cannot see chains."""
-    rows: list[ChainRow] = []
+    chains: list[Chain] = []
     if has_role(user, Role.VIEWER):
         here = set(site.devices.values_list("pk", flat=True))
         active = Deployment.objects.filter(is_active=True).values_list("chain_id", "device_ids")
-        rows = chain_rows(chain_list().filter(pk__in=[pk for pk, ids in active if here & set(ids.values())]))
-    rows.sort(key=lambda row: -row["alarm_count"])
-    cells = [_site_row(row) for row in rows[:SITE_ROWS_MAX]]
+        chains = list(chain_list().filter(pk__in=[pk for pk, ids in active if here & set(ids.values())]))
+    rows = sorted(
+        zip(chain_rows(chains), chain_statuses(chains), strict=True), key=lambda each: each[1].state == "up"
+    )
+    cells = [_site_row(*each) for each in rows[:SITE_ROWS_MAX]]
     columns = ["Chain", "Status", "Network functions", "p99 latency"]
     return SiteSection("Chains", columns, cells, len(rows), reverse("chains"))
 
@@ -95,21 +103,12 @@ def search_nf_types(user: AnyUser, text: str, limit: int) -> list[SearchHit]:
     return [SearchHit(row.slug, f"{page}?{urlencode({'find': row.slug})}", row.title) for row in rows]
 
 
-def _live_rows() -> list[ChainRow]:
-    return chain_rows(chain_list().filter(deployments__is_active=True))
-
-
-def _state(live: Sequence[ChainRow]) -> tuple[State, str]:
+def _state(live: Sequence[Verdict]) -> tuple[State, str]:
     if not live:
         return "idle", "none live"
-    kinds = chain_alarm_list().filter(closed_at=None).values_list("kind", flat=True)
-    if severities := [registry().alarms[kind].severity for kind in kinds]:
-        return (
-            "down" if "critical" in severities else "degraded",
-            f"{len(severities)} alarm{pluralize(severities)}",
-        )
-    if stale := sum(row["at_s"] is None for row in live):
-        return "unknown", f"{stale} without data"
+    for state, words in _FAULTS.items():
+        if count := sum(each.state == state for each in live):
+            return state, f"{len(live)} live, {count} {words}"
     return "up", f"{len(live)} live"
 
 
@@ -124,13 +123,9 @@ def _traffic_chart() -> Chart:
     return Chart("Traffic", "packets/s", sorted(totals.items()))
 
 
-def _site_row(row: ChainRow) -> list[Cell]:
-    if count := row["alarm_count"]:
-        status = Cell(f"{count} alarm{pluralize(count)}", state="degraded")
-    else:
-        status = Cell("no data", state="unknown") if row["at_s"] is None else Cell("live", state="up")
+def _site_row(row: ChainRow, status: Verdict) -> list[Cell]:
     name = Cell(row["name"], reverse("chain", args=[row["name"]]))
-    return [name, status, Cell(row["structure"]), Cell(_latency(row["latency_us_p99"]))]
+    return [name, status_cell(status), Cell(row["structure"]), Cell(_latency(row["latency_us_p99"]))]
 
 
 def _latency(latency_us: float | None) -> str:

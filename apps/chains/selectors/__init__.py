@@ -95,11 +95,14 @@ def implementations_by_type() -> dict[str, str]:
 
 
 def chain_list() -> QuerySet[Chain]:
+    """Return all chains, as ``with_deployment`` does."""
+    return with_deployment(Chain.objects.all())
+
+
+def with_deployment(chains: QuerySet[Chain]) -> QuerySet[Chain]:
     """Return chains with the deployment that counts for each, as ``row.shown``."""
     newest = Deployment.objects.order_by("chain_id", "-is_active", "-id").distinct("chain_id")
-    return Chain.objects.prefetch_related(
-        Prefetch("deployments", newest.select_related("plan"), to_attr="shown")
-    )
+    return chains.prefetch_related(Prefetch("deployments", newest.select_related("plan"), to_attr="shown"))
 
 
 def chain_get(name: str) -> Chain:

@@ -1,16 +1,20 @@
 """What one chain does now."""
 
+from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from statistics import median
 from typing import Any, Final
 
+from django.contrib.postgres.expressions import ArraySubquery
+from django.db.models import OuterRef
 from django.utils import timezone
 
 from apps.chains.models import Chain, Deployment, LatencySample, Plan
 from apps.chains.selectors import FRESH, deployment_shown
 from nfvportal.portal.alarms.models import Alarm
-from nfvportal.portal.alarms.selectors import about_filter, open_alarms
+from nfvportal.portal.alarms.selectors import open_alarms
 from nfvportal.portal.jobs.models import Job, JobState
 
 TRACE_SHOWN_FOR: Final = timedelta(minutes=10)
@@ -46,10 +50,24 @@ class ChainNow:
 
 
 def chain_now(chain: Chain) -> ChainNow:
-    """Return the state of a chain of ``chain_list``. Two queries."""
-    samples = LatencySample.objects.filter(chain=chain).order_by("-at")[:2]
-    alarms = open_alarms().filter(about_filter(f"chain:{chain.pk}"))
-    return ChainNow(chain, deployment_shown(chain), list(samples), list(alarms))
+    """Return the state of a chain of ``chain_list``."""
+    return chains_now([chain])[0]
+
+
+def chains_now(chains: Sequence[Chain]) -> list[ChainNow]:
+    """Return the states of chains of ``chain_list``, in three queries."""
+    newest = LatencySample.objects.filter(chain=OuterRef("pk")).order_by("-at").values("pk")[:2]
+    rows = Chain.objects.filter(pk__in=[chain.pk for chain in chains])
+    pks = [pk for found in rows.values_list(ArraySubquery(newest), flat=True) for pk in found]
+    samples, alarms = defaultdict(list), defaultdict(list)
+    for sample in LatencySample.objects.filter(pk__in=pks).order_by("-at"):
+        samples[sample.chain_id].append(sample)
+    for alarm in open_alarms().filter(key__startswith="chain:"):
+        alarms[alarm.key.partition("/")[0]].append(alarm)
+    return [
+        ChainNow(chain, deployment_shown(chain), samples[chain.pk], alarms[f"chain:{chain.pk}"])
+        for chain in chains
+    ]
 
 
 def recent_trace(chain: Chain, deployment: Deployment) -> dict[str, Any] | None:

@@ -11,11 +11,14 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
+from django.db import transaction
+
 from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.return_path import functions_back, return_number
 from apps.chains.mapping import planned_chain
 from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
 from apps.chains.services import deployments
+from apps.chains.services.deployment_records import removal_record
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.events.models import Event
@@ -138,7 +141,9 @@ def remove_run(job: JobHandle) -> dict[str, Any]:
         _wait(lambda: _drained(row), DRAIN_WITHIN_S, lambda: None, lambda: "")
     except SilentError:
         job.progress(0.6, "draining timed out; removing the chain")
-    deployments.removal_finish(row)
+    with transaction.atomic():
+        deployments.removal_finish(row)
+        removal_record(row, job.user, uuid.UUID(job.id))
     job.progress(1.0, "the chain is undeployed")
     return {"deployment": row.pk}
 

@@ -29,6 +29,7 @@ from apps.chains.selectors.stacking import translations_check
 from apps.chains.services.alarms import alarms_end, writes_end
 from apps.chains.services.announcements import announce_deployment
 from apps.chains.services.chains import Actor, name_of
+from apps.chains.services.deployment_records import deployment_record
 from apps.chains.services.holds import hold_reasons
 from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, SWITCH_ROLE, is_combined, servers_of
 from nfvportal.common.errors import InvalidInputError
@@ -203,6 +204,7 @@ def deployment_finish(row: Deployment, told: dict[str, Any]) -> None:
         HopLatest.objects.filter(chain=chain).exclude(epoch=row.epoch).delete()
         devices_follow(chain)
         alarms_end(row)
+        deployment_record(row)
         _log(row, "chains.deployment_live", "info", told)
         announce_deployment(row)
 

@@ -17,9 +17,10 @@ from django.db.models import F
 
 from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import definition_of
-from apps.chains.models import Chain, Deployment, DeploymentStatus
+from apps.chains.models import Chain, ChainRevision, Deployment, DeploymentStatus
 from apps.chains.selectors.attachments import classifier_for
 from apps.chains.selectors.devices import devices_with_role
+from apps.chains.selectors.preview import definition_changes
 from apps.chains.services import deployments
 from apps.chains.services.alarms import FUNCTION_SILENT, key_of
 from apps.chains.services.apply_job import deployment_carry
@@ -30,6 +31,7 @@ from apps.chains.specs import CLASSIFIER_ROLE, attachment_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.selectors import about_filter
+from nfvportal.portal.config.changes.diffs import Diff
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import JobHandle
@@ -161,14 +163,33 @@ def rollout_run(job: JobHandle) -> dict[str, Any]:
     return {"deployed": len(due), "unchanged": len(targets) - len(due), "stages": len(stages)}
 
 
+def rollout_changes(chain: Chain, patterns: Sequence[str]) -> list[Diff]:
+    """Return what a rollout would change at each attachment point that is not up to date.
+
+    Raises:
+        InvalidInputError: see ``rollout_targets``.
+    """
+    targets = rollout_targets(chain, patterns)
+    live = _live_definitions(targets)
+    pairs = ((target, live.get(target.definition["name"])) for target in targets)
+    return [
+        Diff(
+            f"{'Change' if old else 'Deploy'} the chain at {target.device}",
+            definition_changes(old, target.definition),
+        )
+        for target, old in pairs
+        if old != target.definition
+    ]
+
+
 def _live_definitions(targets: Sequence[Target]) -> Mapping[str, Definition]:
-    rows = Deployment.objects.filter(
+    rows = ChainRevision.objects.filter(
         chain__name__in=[target.definition["name"] for target in targets],
-        status=DeploymentStatus.LIVE,
-        is_active=True,
-        plan__chain_version=F("chain__version"),
+        chain__deployments__status=DeploymentStatus.LIVE,
+        chain__deployments__is_active=True,
+        chain__deployments__plan__chain_version=F("version"),
     )
-    return {row.chain.name: definition_of(row.chain) for row in rows.select_related("chain")}
+    return {row.chain.name: definition_of(row) for row in rows.select_related("chain")}
 
 
 def _deploy(job: JobHandle, origin: Chain, stage: Sequence[Target]) -> dict[str, Deployment]:

@@ -1,6 +1,5 @@
 """The list of chains, with those that need attention first."""
 
-from collections import defaultdict
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
@@ -10,14 +9,14 @@ from django.shortcuts import render
 
 from apps.chains.events import ChainRow
 from apps.chains.selectors import chain_list, chain_rows
+from apps.chains.selectors.live import chains_now
 from apps.chains.views.devices import setup_state
 from apps.chains.views.parts import Verdict
+from apps.chains.views.verdict import statuses_of
 from apps.chains.views.words import STATUS_BADGES, latency_text, packet_rate_text, target_text, when_and_who
 from nfvportal.plugins import Cell
 from nfvportal.portal.accounts.access import Role, role_required
-from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.alarms.models import Alarm
-from nfvportal.portal.alarms.selectors import open_alarms
 from nfvportal.portal.demo.demo import is_demo
 from nfvportal.portal.web.pages.listing import Column, listing_of
 from nfvportal.portal.web.pages.tables import Badge, Table
@@ -31,6 +30,8 @@ class _Entry:
 
     row: ChainRow
     alarms: list[Alarm]
+    status: Verdict
+    live_version: int | None
 
     def measured(self, value: float | None) -> float | None:
         return value if self.row["status"] == "live" else None
@@ -57,8 +58,7 @@ class _Entry:
 
     @property
     def is_critical(self) -> bool:
-        has_alarm = any(KINDS[alarm.kind].severity == "critical" for alarm in self.alarms)
-        return has_alarm or self.row["status"] == "failed" or self.row["slo_state"] == "missed"
+        return self.status.state == "down" or self.row["slo_state"] == "missed"
 
     @property
     def problem(self) -> str:
@@ -69,6 +69,8 @@ class _Entry:
             return f"the last deployment of {name} failed"
         if self.alarms:
             return f"{name}: {self.alarms[0].words.partition('. ')[0].removesuffix('.')}"
+        if self.status.state in ("down", "degraded"):
+            return f"{name}: {self.status.badge.text}"
         return f"no data from {name}" if self.lacks_data else ""
 
 
@@ -78,7 +80,7 @@ def _name(entry: _Entry) -> Cell:
 
 
 def _status(entry: _Entry) -> Badge:
-    return Badge("stale", "live, no data") if entry.lacks_data else STATUS_BADGES[entry.row["status"]]
+    return entry.status.badge
 
 
 def _target(entry: _Entry) -> Badge:
@@ -111,8 +113,9 @@ def _alarms(entry: _Entry) -> Badge | str:
 
 def _updated(entry: _Entry) -> list[object]:
     row = entry.row
+    is_live_shown = entry.live_version in (None, row["version"])
     return [
-        f"v{row['version']},",
+        f"v{row['version']}," if is_live_shown else f"v{row['version']} (v{entry.live_version} is live),",
         *when_and_who(datetime.fromisoformat(row["updated_at"]), row["updated_by"]),
     ]
 
@@ -153,10 +156,12 @@ def _searched(entry: _Entry) -> str:
 
 
 def _entries() -> list[_Entry]:
-    alarms = defaultdict(list)
-    for alarm in open_alarms().filter(key__startswith="chain:"):
-        alarms[alarm.key.partition("/")[0]].append(alarm)
-    entries = [_Entry(row, alarms[f"chain:{row['id']}"]) for row in chain_rows(chain_list())]
+    chains = list(chain_list())
+    states = chains_now(chains)
+    entries = [
+        _Entry(row, now.alarms, status, now.live_plan.chain_version if now.live_plan else None)
+        for row, now, status in zip(chain_rows(chains), states, statuses_of(states), strict=True)
+    ]
     return sorted(entries, key=lambda entry: (not entry.alarms, entry.rank, entry.row["name"]))
 
 

@@ -5,30 +5,35 @@ from typing import Any, Final
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
 
-from apps.chains.formats.plan_diff import plan_diff
 from apps.chains.models import Chain, Plan
 from apps.chains.selectors import deployment_shown, overlaps_of, plan_data, plan_list
 from apps.chains.selectors.ended_connections import ended_by
-from apps.chains.selectors.preview import definition_changes
-from apps.chains.services.deployments import ChainBusyError, change_check, plan_check
+from apps.chains.selectors.preview import plan_changes
+from apps.chains.services.deployments import ChainBusyError, change_check, plan_check, rollback_plan
 from apps.chains.views.parts import requested_id
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.config.changes.diffs import Diff, Line
+from nfvportal.portal.config.changes.diffs import Diff
 
 CONNECTIONS_SHOWN: Final = 10
 
 
 def preview_part(request: HttpRequest, chain: Chain) -> HttpResponse:
-    """Show what applying ``?plan=`` would change, or why it cannot be applied."""
-    plan = _requested_plan(request, chain)
+    """Show what applying ``?plan=`` would change, or why it cannot be applied. ``previous`` is a rollback."""
+    try:
+        plan = (
+            rollback_plan(chain) if request.GET.get("plan") == "previous" else _requested_plan(request, chain)
+        )
+    except InvalidInputError as error:
+        return render(request, "chains/parts/preview.html", {"chain": chain, "obstacle": str(error)})
     deployment = deployment_shown(chain)
     live = deployment.plan if deployment and deployment.is_active else None
     data = plan_data(plan)
-    lines = definition_changes(live, plan) + _server_changes(live, plan)
+    lines = plan_changes(live, plan)
     title = f"Compared with the live version {live.chain_version}" if live else "Not deployed yet"
     shown = {
         "chain": chain,
         "plan": data,
+        "is_rollback": live is not None and plan.pk < live.pk,
         "diffs": [Diff(title, lines)] if lines else [],
         "obstacle": _obstacle(plan),
         "overlaps": overlaps_of(plan),
@@ -70,12 +75,3 @@ def _obstacle(plan: Plan) -> str:
     except ChainBusyError as error:
         return str(error)
     return ""
-
-
-def _server_changes(live: Plan | None, plan: Plan) -> list[Line]:
-    if not plan.is_feasible:
-        return []
-    if live is None:
-        return [Line("Runs on", [], [", ".join(plan.content["servers"])])]
-    moved = [row for row in plan_diff(live.content, plan.content)["moved"] if row["before"] and row["after"]]
-    return [Line(f"Server of {row['nf']}", [row["before"]], [row["after"]]) for row in moved]

@@ -12,12 +12,11 @@ from django.urls import reverse
 from apps.chains.coverage import coverage_of
 from apps.chains.engine.analysis.overlap import Rule
 from apps.chains.engine.analysis.stack import Stack
-from apps.chains.events import ChainRow
 from apps.chains.formats.definition import NfJson
 from apps.chains.formats.websites import URL_FILTER, blocked_of
 from apps.chains.mapping import definition_of, definition_shown
 from apps.chains.models import Chain
-from apps.chains.selectors import chain_rows
+from apps.chains.selectors import deployment_shown, with_deployment
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import chains_for, last_failure, missing_preparation
@@ -32,7 +31,9 @@ from apps.chains.services.insertion import own_chains_at, rule_at
 from apps.chains.services.unblocking import filters_at
 from apps.chains.specs import CLASSIFIER_ROLE, attachment_of
 from apps.chains.views.function_tasks import GUIDED
+from apps.chains.views.parts import Verdict
 from apps.chains.views.security_tasks import GATEWAY_ROLE
+from apps.chains.views.verdict import chain_statuses, status_cell
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.accounts.access import Role, has_role
 from nfvportal.portal.inventory.held import held_devices
@@ -117,17 +118,19 @@ def _function_actions(classifiers: Sequence[Device]) -> Iterator[Cell]:
 
 def _rows(classifier: Device) -> Iterator[list[Cell]]:
     prefixes = network_prefixes(classifier)
-    chains = list(chains_with_state().filter(chains_for(classifier)).select_related("managed"))
+    chains = list(
+        with_deployment(chains_with_state()).filter(chains_for(classifier)).select_related("managed")
+    )
     live = live_rules([classifier]).get(classifier, {})
     stack = Stack(live.values())
     places = {rule.chain: place for place, rule in enumerate(stack.rules)}
-    rows = zip(chains, chain_rows(chains), strict=True)
-    for chain, row in sorted(rows, key=lambda each: (places.get(each[0].name, len(places)), each[0].name)):
+    rows = zip(chains, chain_statuses(chains), strict=True)
+    for chain, status in sorted(rows, key=lambda each: (places.get(each[0].name, len(places)), each[0].name)):
         skipping = ", ".join(one.chain for one in stack.skipping(live[chain])) if chain in live else ""
         nfs = definition_shown(chain)["nfs"]
         yield [
             Cell(chain.title or chain.name, reverse("chain", args=[chain.name])),
-            _state(chain, row),
+            _state(chain, status),
             Cell(
                 _match_text(rule_at(chain, prefixes)), detail=skipping and f"except the traffic of {skipping}"
             ),
@@ -135,8 +138,9 @@ def _rows(classifier: Device) -> Iterator[list[Cell]]:
         ]
 
 
-def _state(chain: Chain, row: ChainRow) -> Cell:
-    earlier = " Its earlier version is live." if chain.has_deployment and row["status"] == "live" else ""
+def _state(chain: Chain, status: Verdict) -> Cell:
+    live = deployment_shown(chain)
+    earlier = f" Version {live.plan.chain_version} is live." if live and live.is_active else ""
     if chain.requested and not chain.is_current:
         definition = definition_of(chain)
         cause = (
@@ -155,9 +159,7 @@ def _state(chain: Chain, row: ChainRow) -> Cell:
         return Cell("changes not applied", state="degraded", detail=earlier.strip())
     if cause := _missing_entries(definition_shown(chain)["nfs"]):
         return Cell("waiting", state="degraded", detail=f"{cause} The rest is live.")
-    if count := row["alarm_count"]:
-        return Cell(f"{count} alarm{pluralize(count)}", state="degraded")
-    return Cell("no data", state="unknown") if row["at_s"] is None else Cell("live", state="up")
+    return status_cell(status)
 
 
 def _missing_entries(nfs: Sequence[NfJson]) -> str:

@@ -1,18 +1,21 @@
-"""The status line of a chain's page, and its notices about plans."""
+"""The status of a chain, which every page takes from here, and its page's notices about versions and plans."""
 
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.template.defaultfilters import pluralize
 from django.utils.html import format_html
+from django.utils.text import capfirst
 
 from apps.chains.models import DRIFT, Chain, Deployment, LatencySample, Plan
 from apps.chains.selectors import plan_list
-from apps.chains.selectors.live import ChainNow, chain_now
+from apps.chains.selectors.live import ChainNow, chain_now, chains_now
 from apps.chains.views.parts import Verdict
 from apps.chains.views.words import STATUS_BADGES, latency_text, packet_rate_text, target_text
+from nfvportal.plugins.overview import Cell, State
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.web.pages.tables import Badge, time_html
 
@@ -29,6 +32,23 @@ _NOT_LIVE: Final = {
 }
 
 
+def chain_statuses(chains: Sequence[Chain]) -> list[Verdict]:
+    """Return the status of each chain of ``chain_list``."""
+    return statuses_of(chains_now(chains))
+
+
+def statuses_of(states: Sequence[ChainNow]) -> list[Verdict]:
+    """Return the statuses of chains whose states have been read."""
+    plans = Plan.objects.filter(chain__in=[now.chain for now in states if now.deployment is None])
+    planned = set(plans.order_by().values_list("chain_id", flat=True).distinct())
+    return [_verdict(now, is_planned=bool(now.deployment) or now.chain.pk in planned) for now in states]
+
+
+def status_cell(status: Verdict) -> Cell:
+    """Return a status for the tables of a site."""
+    return Cell(status.badge.text or status.badge.state, state=cast(State, status.state))
+
+
 def verdict_part(request: HttpRequest, chain: Chain) -> HttpResponse:
     """Show the status line."""
     return render(request, "chains/parts/chain_verdict.html", verdict_context(chain))
@@ -42,6 +62,8 @@ def verdict_context(chain: Chain) -> dict[str, Any]:
     is_proposed = newest and newest.is_automatic and newest.is_feasible and newest != now.live_plan
     return {
         "verdict": replace(_verdict(now, is_planned=newest is not None), total=_rate(now)),
+        "live_version": now.live_plan and now.live_plan.chain_version,
+        "latest_version": chain.version,
         "planned": requested if requested and _is_waiting(requested, now) else None,
         "proposed": newest if is_proposed else None,
     }
@@ -68,11 +90,12 @@ def _verdict(now: ChainNow, *, is_planned: bool) -> Verdict:
         return Verdict("down", Badge("failed", kind.title.lower()), now.alarms[0].words)
     plan = deployment.plan
     servers = ", ".join(plan.content["servers"])
-    where = f"plan {plan.pk}, deployment {deployment.epoch}, on {servers}{_draining(plan)}"
+    live = f"version {plan.chain_version}, plan {plan.pk}, deployment {deployment.epoch}"
+    where = f"{live}, on {servers}{_draining(plan)}"
     if sample is None:
         last = format_html("last measured at {}", time_html(now.samples[0].at)) if now.samples else ""
-        text = format_html("Live, {}; {}.", where, last or "nothing measured yet")
-        return Verdict("unknown", Badge("stale", "no data"), text)
+        text = format_html("{}; {}.", capfirst(where), last or "nothing measured yet")
+        return Verdict("unknown", Badge("stale", "live, no data"), text)
     verdict = _flow_fault(now.flow) or _measured(now, sample, deployment)
     return replace(verdict, text=f"{verdict.text}; {where}.")
 

@@ -75,10 +75,20 @@ class ChangeSet(models.Model):
         return f"/config/changes/{self.pk}/"
 
 
+_ON_ITS_PAGE = "Use Roll back, Apply or Undeploy on the chain's page to undo this."
+# The actions that are no edit, and what to do instead of a revert.
+IRREVERSIBLE = {
+    "revoke": "A revocation or token rotation cannot be reverted. Enrol the device again.",
+    "deploy": _ON_ITS_PAGE,
+    "rollback": _ON_ITS_PAGE,
+    "undeploy": _ON_ITS_PAGE,
+}
+
+
 class ChangeRecord(models.Model):
     """The change of one object, with its secrets masked. An update has only the fields that differ.
 
-    ``action`` is create, update, delete or revoke. ``key`` is the object's last one.
+    ``action`` is create, update, delete, or one of ``IRREVERSIBLE``. ``key`` is the object's last one.
     """
 
     change_set = models.ForeignKey(ChangeSet, on_delete=models.CASCADE, related_name="records")

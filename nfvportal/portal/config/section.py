@@ -295,6 +295,10 @@ class Section:
         """Return the form fields that replace derived ones, for an object with these values."""
         return {}
 
+    def item_lines(self, name: str, items: Sequence[Any]) -> list[str]:
+        """Return the lines by which a diff compares the items of a field; by default, each item is one."""
+        return []
+
     def page_of(self, row: Any) -> str:
         """Return the page that shows an object; empty for the section's list."""
         return str(row.get_absolute_url()) if hasattr(row, "get_absolute_url") else ""

@@ -31,7 +31,6 @@ export const chainDelete = (name, version) => call("DELETE", chainPath(name), un
 export const chainImport = (body) => call("POST", `${BASE}/chains/import/`, body);
 
 export const plan = (name, body) => call("POST", `${chainPath(name)}plan/`, body);
-export const rollback = (name) => call("POST", `${chainPath(name)}rollback/`);
 export const remove = (name) => call("POST", `${chainPath(name)}remove/`);
 export const trace = (name) => call("POST", `${chainPath(name)}trace/`);
 export const apply = (planId) => call("POST", `${BASE}/plans/${part(planId)}/apply/`);

@@ -4,7 +4,7 @@ import { find, findAll, make, setText } from "../dom.js";
 import { ask, fetchNow, stream } from "../fetched_page.js";
 import { clock } from "../format.js";
 import { reveal } from "../tabs.js";
-import { apply, chainDelete, nfTypes, plan, remove, rollback, trace, verify } from "./api.js";
+import { apply, chainDelete, nfTypes, plan, remove, trace, verify } from "./api.js";
 import { showBranches, showHistory, showSpread } from "./charts.js";
 import { Editor } from "./editor.js";
 import { showHistograms } from "./histograms.js";
@@ -76,9 +76,10 @@ async function runApply(planId) {
   if (job?.state === "succeeded" && !editor.history.isDirty) reveal(find("#live"));
 }
 
-async function askApply(planId) {
+async function askApply(wanted) {
   try {
-    if (await confirmPlan(planId)) await runApply(planId);
+    const planId = await confirmPlan(name, wanted);
+    if (planId) await runApply(planId);
   } catch (error) {
     fail("No preview", error);
   }
@@ -142,7 +143,7 @@ const OPERATIONS = {
   plan: runPlan,
   apply: () => askApply(model.plan.id),
   verify: runVerify,
-  rollback: () => jobsLine.run("Roll back", () => rollback(name)),
+  rollback: () => askApply("previous"),
   trace: runTrace,
   remove: askRemove,
   delete: askDelete,

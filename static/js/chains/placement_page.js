@@ -1,24 +1,38 @@
 // Starts the jobs of the placement page: a placement, and applying or rolling back its chains.
 
 import { ask, fetchNow, stream } from "../fetched_page.js";
-import { apply, place, plan, rollback } from "./api.js";
+import { apply, place, plan } from "./api.js";
 import { JobsLine } from "./jobs_line.js";
-import { byId, onAction } from "./parts.js";
+import { byId, onAction, showFailure } from "./parts.js";
+import { confirmPlan } from "./preview.js";
 
 const line = new JobsLine(byId("job"), stream);
 const input = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byId(id));
 
 /**
- * Plan and apply chains as they are placed, up to the first that fails.
+ * Preview a plan and apply it; resolve to whether it is live.
+ * @param {string} name
+ * @param {number | string} wanted see `confirmPlan`
+ */
+async function askApply(name, wanted) {
+  try {
+    const planId = await confirmPlan(name, wanted);
+    return planId !== null && (await line.run(`Apply ${name}`, () => apply(planId)))?.state === "succeeded";
+  } catch (error) {
+    showFailure(byId("failure"), "No preview", error);
+    return false;
+  }
+}
+
+/**
+ * Plan and apply chains as they are placed, up to the first that fails or is not confirmed.
  * @param {string} names separated by spaces
  */
 async function applyChains(names) {
   const placement = Number(document.querySelector("[data-placement]")?.getAttribute("data-placement"));
   for (const name of names.split(" ")) {
     const planned = await line.run(`Plan ${name}`, () => plan(name, { placement }));
-    if (!planned?.result?.is_feasible) return;
-    const applied = await line.run(`Apply ${name}`, () => apply(planned.result.plan));
-    if (applied?.state !== "succeeded") return;
+    if (!planned?.result?.is_feasible || !(await askApply(name, planned.result.plan))) return;
   }
 }
 
@@ -33,6 +47,6 @@ async function placeAll(event) {
 }
 
 onAction("apply", applyChains);
-onAction("rollback", (name) => line.run(`Roll back ${name}`, () => rollback(name)));
+onAction("rollback", (name) => askApply(name, "previous"));
 document.getElementById("place-form")?.addEventListener("submit", placeAll);
 stream.subscribe("chains", ask, (/** @type {string} */ event) => event === "placement_ready" && ask());

@@ -211,7 +211,8 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
     expect(page.locator("#plan-diff")).to_contain_text("predicted p99")
 
     press(page, operation(page, "rollback"))
-    job_ends(page, "Roll back")
+    press(page, page.locator("#confirm-apply").get_by_role("button", name="Roll back"))
+    job_ends(page, "Apply plan")
     expect(verdict).to_contain_text(f"deployment {first + 2}")
     page.get_by_role("tab", name="Status").click()
     expect(page.locator('#measured [data-label="Predicted"]').last).to_have_text("100")

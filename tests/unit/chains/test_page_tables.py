@@ -97,7 +97,7 @@ def test_the_list_puts_problems_first_and_sorts_and_filters(viewer):
     )
     page = viewer.get("/chains/").text
     assert [row[:5] for row in rows(page, "chains")] == [
-        ["sick", "live, no data", "50 ms", "–", "–"],
+        ["sick", "network function unresponsive", "50 ms", "–", "–"],
         ["fast", "live", "within 50 ms", "200 µs", "900 µs"],
         ["quiet", "live, no data", "50 ms", "–", "–"],
         [f"{MARKUP} draft", "draft", "no target", "–", "–"],
@@ -124,7 +124,7 @@ def test_queries_do_not_grow_with_rows(operator, path):
 @pytest.mark.parametrize(
     ("second", "expected"),
     [
-        ({"count": 200}, "live p99 900 µs, target 50 ms; plan"),
+        ({"count": 200}, "live p99 900 µs, target 50 ms; version 1, plan"),
         ({"count": 200, "latency_us_p99": 60_000.0}, "above target p99 60.00 ms"),
         ({"count": 200, "latency_us_p99": None}, "live No traffic"),
         (
@@ -155,7 +155,7 @@ def test_the_status_line_follows_a_chain_from_draft_to_stale(viewer):
     assert "nothing measured yet" in line()
     assert "ready to apply" not in line()
     measured(row, age_s=600)
-    assert re.match("no data Live, .* last measured at", line())
+    assert re.match("live, no data Version 1, .* last measured at", line())
     plan_make(chain=chain, reason="drift: slower")
     assert "fits the measurements better" in line()
     split = {"routes": [{}] * 3, "buckets": [0, 0, 0]}

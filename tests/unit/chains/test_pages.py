@@ -69,7 +69,7 @@ def test_the_tile_sums_live_chains_and_follows_alarms(fabric: dict) -> None:
     assert overview.tile().state == "idle"
     for chain in chains:
         deployed(chain)
-    assert overview.tile().status == "2 without data"
+    assert overview.tile().status == "2 live, 2 without data"
     now = timezone.now()
     for chain, rate_pps in zip(chains, (1000, 500), strict=True):
         for age_s in range(12):
@@ -86,7 +86,7 @@ def test_the_tile_sums_live_chains_and_follows_alarms(fabric: dict) -> None:
     alarm_report(
         kind="chains.function_silent", key=f"chain:{chains[0].pk}/monitor", subject="a", words="unresponsive"
     )
-    assert (overview.tile().state, overview.tile().status) == ("down", "1 alarm")
+    assert (overview.tile().state, overview.tile().status) == ("down", "2 live, 1 critical")
 
 
 def test_lists_show_the_live_plan_with_its_parallel_branches(fabric: dict) -> None:

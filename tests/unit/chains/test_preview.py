@@ -32,7 +32,7 @@ def test_a_first_deployment_shows_its_traffic_functions_and_servers(preview):
     page = preview(plan_of(runnable("edge", ("firewall",))))
     for text in (
         "<ins>all traffic</ins>",
-        "<dt>firewall</dt><dd><ins>type: firewall</ins><ins>default: allow</ins>",
+        "<dt>firewall</dt><dd><ins>type: firewall</ins><ins>if no rule matches: allow</ins>",
         "<ins>dc-server-",
         'value="yes"',
     ):
@@ -49,9 +49,9 @@ def test_only_what_differs_from_the_live_version_is_shown(preview):
     page = preview(plan_of(edited(chain, {"default": "allow", "rules": rules})))
     assert "live version 1" in page
     assert "<ins>&lt;b&gt;saved earlier</ins>" in page
-    assert "<ins>rules: action deny; dst_port 23; proto tcp</ins>" in page
+    assert "<ins>rules: action deny; protocol tcp; destination ports 23</ins>" in page
     assert "monitor" not in page
-    assert "default" not in page
+    assert "if no rule matches" not in page
 
 
 def test_a_changed_secret_is_named_but_not_shown(preview):

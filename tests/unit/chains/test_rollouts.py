@@ -134,5 +134,10 @@ def test_nothing_starts_if_one_site_would_be_invalid(variables, devices, error):
 def test_one_rollout_at_a_time():
     sites(2)
     form = {"devices": "box-01, box-02", "stage_size": 5, "pause_s": 0}
+    preview = operator().post("/chains/edge/rollout/", form | {"_confirmed": "another preview"})
+    assert "Deploy the chain at box-02" in preview.text
+    assert "203.0.113.2" in preview.text
+    assert not Job.objects.exists()
+    form["_confirmed"] = preview.context["digest"]
     assert operator().post("/chains/edge/rollout/", form).url == f"/jobs/{Job.objects.get().pk}/"
     assert "is in progress" in ask().text

@@ -31,7 +31,7 @@ class ChangeRecordSerializer(serializers.Serializer[ChangeRecord]):
 
     section = serializers.CharField()
     name = serializers.CharField(source="*")
-    action = serializers.CharField(help_text="create, update, delete or revoke.")
+    action = serializers.CharField(help_text="create, update, delete, revoke, deploy, rollback or undeploy.")
     before = serializers.DictField()
     after = serializers.DictField()
 

@@ -1,20 +1,27 @@
 """Change records as people read them: only what differs, with the labels and units of the forms."""
 
-from collections.abc import Iterator
 from difflib import SequenceMatcher
 from functools import cache
 from typing import Any, Final, NamedTuple
 
-from rest_framework.serializers import ChoiceField
+from rest_framework.serializers import ChoiceField, DictField
 
 from nfvportal.common.inputs.values import format_rate
-from nfvportal.portal.config.changes.fields import label_of, unit_of
+from nfvportal.portal.config.changes.fields import label_of, unit_of, words_of
 from nfvportal.portal.config.masks import masks_replaced
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Section, section_named
 
 MAX_SHOWN: Final = 200
-_VERBS: Final = {"create": "Add", "update": "Change", "delete": "Delete", "revoke": "Revoke the token of"}
+_VERBS: Final = {
+    "create": "Add",
+    "update": "Change",
+    "delete": "Delete",
+    "revoke": "Revoke the token of",
+    "deploy": "Deploy",
+    "rollback": "Roll back",
+    "undeploy": "Undeploy",
+}
 
 
 class Line(NamedTuple):
@@ -43,7 +50,7 @@ class Differ:
         section, lines = self._section(record.section), []
         before, after = masks_replaced(record.before), masks_replaced(record.after)
         for name in dict.fromkeys([*section.fields, *before, *after]):
-            if before.get(name) or after.get(name) or (record.action == "update" and name in after):
+            if before.get(name) or after.get(name) or (name in before and name in after):
                 old, new = (
                     _texts(section, name, each[name]) if name in each else [] for each in (before, after)
                 )
@@ -58,8 +65,9 @@ def value_text(section: Section, name: str, value: Any) -> str:
     if isinstance(value, list):
         return ", ".join(_texts(section, name, value))
     if isinstance(value, dict):
+        is_typed = isinstance(section.fields.get(name), DictField)
         return "; ".join(
-            f"{key} {value_text(section, key, each)}"
+            f"{key if is_typed else words_of(key)} {value_text(section, key, each)}"
             for key, each in value.items()
             if each not in (None, "", [], {})
         )
@@ -75,18 +83,7 @@ def value_text(section: Section, name: str, value: Any) -> str:
 
 def _texts(section: Section, name: str, value: Any) -> list[str]:
     items = value if isinstance(value, list) else [value]
-    if all(isinstance(each, dict) and "name" in each and "params" in each for each in items):
-        return [line for each in items for line in _setting_lines(section, each)]
-    return [value_text(section, name, each) or "(empty)" for each in items]
-
-
-def _setting_lines(section: Section, item: dict[str, Any]) -> Iterator[str]:
-    """Yield a line for each setting of a named item and for each of its rules, so that a diff has only what differs."""
-    own = {key: value for key, value in item.items() if key not in ("name", "params") and value}
-    for key, value in (*sorted(own.items()), *sorted(item["params"].items())):
-        for each in value if isinstance(value, list) else [value]:
-            shown = dict(sorted(each.items())) if isinstance(each, dict) else each
-            yield f"{item['name']}, {key}: {value_text(section, key, shown)}"
+    return section.item_lines(name, items) or [value_text(section, name, each) or "(empty)" for each in items]
 
 
 def _list_changes(old: list[str], new: list[str]) -> tuple[list[str], list[str]]:

@@ -32,6 +32,13 @@ UNITS: Final = {
     "gb": "GB",
     "percent": "%",
     "ratio": "%",
+    "pps": "packets/s",
+}
+_WORDS: Final = {
+    "src": "source",
+    "dst": "destination",
+    "proto": "protocol",
+    **{word.lower(): word for word in ("DSCP", "LAN", "MPTCP", "SCV", "URL", "WAN")},
 }
 _TEXTS: Final = (serializers.CharField, serializers.ChoiceField, serializers.RelatedField)
 
@@ -44,10 +51,23 @@ def unit_of(name: str) -> str:
 def label_of(section: Section, name: str) -> str:
     """Return what pages call a field, without its unit."""
     label = section.labels.get(name) or str(getattr(section.fields.get(name), "label", None) or name)
-    label = re.sub(r"\b[Uu]rl\b", "URL", label)
+    return str(capfirst(_plain(name, label)))
+
+
+def words_of(name: str) -> str:
+    """Return what pages call a key within a field's value, without its unit.
+
+    >>> words_of("dst_port"), words_of("is_default"), words_of("mean_us"), words_of("dscp")
+    ('destination port', 'default', 'mean', 'DSCP')
+    """
+    return _plain(name, name.replace("_", " "))
+
+
+def _plain(name: str, label: str) -> str:
     if unit := unit_of(name):
         label = re.sub(rf" \(.*\)$|,? {name.rpartition('_')[2]}$|, {unit}$", "", label)
-    return str(capfirst(label.removeprefix("Is ")))
+    label = re.sub(r"^[Ii]s ", "", label)
+    return re.sub(r"\w+", lambda word: _WORDS.get(word[0].lower(), word[0]), label)
 
 
 def default_of(field: Any) -> Any:

@@ -1,6 +1,6 @@
 """The inverse of a change set."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from django.contrib.auth.models import User
@@ -18,7 +18,7 @@ from nfvportal.portal.config.changes.fields import label_of
 from nfvportal.portal.config.changes.forms import UNSEEN, ChangeForm
 from nfvportal.portal.config.changes.selectors import record_list
 from nfvportal.portal.config.masks import masks_replaced, snapshot
-from nfvportal.portal.config.models import ChangeRecord, ChangeSet
+from nfvportal.portal.config.models import IRREVERSIBLE, ChangeRecord, ChangeSet
 from nfvportal.portal.config.outcome import ConfigError, Problem
 from nfvportal.portal.config.section import Data, Edit, FieldPath, section_named
 from nfvportal.portal.jobs.models import Job
@@ -38,6 +38,11 @@ def may_revert(row: ChangeSet, user: AnyUser) -> bool:
         return False
     names = row.records.order_by().values_list("section", flat=True).distinct()
     return all(section_named(name, user).may_write(user) for name in names)
+
+
+def revert_obstacle(records: Iterable[ChangeRecord]) -> str:
+    """Return what to do instead, if one of the records cannot be reverted."""
+    return next((IRREVERSIBLE[each.action] for each in records if each.action in IRREVERSIBLE), "")
 
 
 class Revert:
@@ -124,10 +129,8 @@ class Revert:
         return edits_apply(edits, self._user, title=f"Revert of {self.row}", accept=accept, waits=waits)
 
     def _check(self) -> None:
-        if any(each.action == "revoke" for each in self.records):
-            raise InvalidInputError(
-                "", "A revocation or token rotation cannot be reverted. Enrol the device again."
-            )
+        if advice := revert_obstacle(self.records):
+            raise InvalidInputError("", advice)
         if self.row.job and self.row.job.finished_at is None:
             raise InvalidInputError("", "This change is still being rolled out. Cancel its job first.")
 

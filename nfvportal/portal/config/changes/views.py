@@ -13,7 +13,7 @@ from nfvportal.portal.accounts.access import Role, has_role, role_required, with
 from nfvportal.portal.config.changes.diffs import Differ, value_text
 from nfvportal.portal.config.changes.fields import label_of
 from nfvportal.portal.config.changes.pages import change_page, object_page, section_or_404
-from nfvportal.portal.config.changes.revert import Revert, RevertForm, may_revert
+from nfvportal.portal.config.changes.revert import Revert, RevertForm, may_revert, revert_obstacle
 from nfvportal.portal.config.changes.selectors import (
     ChangeLine,
     change_lines,
@@ -85,12 +85,11 @@ def change(request: HttpRequest, pk: int) -> HttpResponse:
     row = _change(request, pk)
     listing = listing_of(request, record_list(request.user).filter(change_set=row), (), find_in=["key"])
     line = ChangeLine(row, list(map(Differ(), listing.page)), 0, pending_devices([row], request.user)[row.pk])
-    is_final = any(each.action == "revoke" for each in listing.page)
     shown = {
         "line": line,
         "row": row,
         "listing": listing,
-        "is_final": is_final,
+        "obstacle": revert_obstacle(listing.page),
         "may_revert": may_revert(row, request.user),
     }
     return render(request, "changes/change.html", shown)
