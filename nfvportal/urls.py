@@ -39,7 +39,6 @@ urlpatterns = [
     path("", include("nfvportal.portal.runtime.health.urls")),
     path("", include("nfvportal.portal.overview.urls")),
     path("", include("nfvportal.portal.accounts.urls")),
-    path("alarms/", include("nfvportal.portal.alarms.urls")),
     path("", include("nfvportal.portal.config.changes.urls")),
     path("audit/", include("nfvportal.portal.audit.urls")),
     path("automation/", include("nfvportal.portal.automation.urls")),

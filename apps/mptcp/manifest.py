@@ -157,14 +157,13 @@ MANIFEST = AppManifest(
             description="An MP_CAPABLE or MP_FASTCLOSE option carries a key that differs from the handshake. "
             "Check its source: it may be an attempt to reset or hijack the connection.",
         ),
-        # The next two are no longer raised; declared so that alarms migrated from earlier versions stay visible.
         "mptcp.duplicate_add_addr": AlarmKind(
             "Conflicting ADD_ADDR options",
             "warning",
             0,
             0,
             "/mptcp/connections/{connection}/",
-            description="No longer raised.",
+            is_raised=False,
         ),
         "mptcp.false_merge_suspected": AlarmKind(
             "Suspected false subflow match",
@@ -172,7 +171,7 @@ MANIFEST = AppManifest(
             0,
             0,
             "/mptcp/connections/{connection}/",
-            description="No longer raised.",
+            is_raised=False,
         ),
         "mptcp.records_lost": AlarmKind(
             "MPTCP records dropped",

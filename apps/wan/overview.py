@@ -48,6 +48,8 @@ def tile() -> Tile:
 
 
 def _status(links: list[LinkSummary]) -> tuple[State, str]:
+    pending = {link.pair for link in links if link.state == "pending"}
+    links = [link for link in links if link.state != "pending"]
     cut_off = {link.pair for link in links} - {link.pair for link in links if link.state != "down"}
     if cut_off:
         return "down", f"{_count(len(cut_off), 'site pair')} down"
@@ -57,7 +59,7 @@ def _status(links: list[LinkSummary]) -> tuple[State, str]:
     for name, (state, label) in BADGES.items():
         if counts[name] and name != "up":
             return "degraded" if state == "down" else state, f"{_count(counts[name], 'link')} {label}"
-    return "up", "all links up"
+    return ("unknown", f"{_count(len(pending), 'site pair')} pending") if pending else ("up", "all links up")
 
 
 def _chart(link_count: int, now: datetime) -> Chart:

@@ -148,6 +148,7 @@ class AlarmKind:
         impact: completes a sentence that starts with the names of the affected sites, one or many.
         description: when the condition holds, as Markdown for the manual.
         asks_for_update: it is about an outdated agent, so it does not stop an update of the agents.
+        is_raised: false for a kind that only stored alarms have. Forms and the manual leave it out.
     """
 
     title: str
@@ -160,6 +161,7 @@ class AlarmKind:
     impact: str = ""
     description: str = ""
     asks_for_update: bool = False
+    is_raised: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,8 +34,6 @@ function takeSnapshot(data) {
 
 /** Begin to show alarms; called with the live stream of the page. */
 export function followAlarms(stream) {
-  const first = find("#alarms-data");
-  if (first) takeSnapshot(JSON.parse(first.textContent));
   stream.subscribe("alarms", takeSnapshot, (event, data) => {
     if (!data.alarm) return;
     take(data.alarm);
@@ -70,8 +68,6 @@ function showBoxes(holder, open) {
     if (holder.children[index] !== box) holder.insertBefore(box, holder.children[index] ?? null);
     updateBox(box, alarm, holder.dataset.operator);
   });
-  const none = find(`#${holder.id}-none`);
-  if (none) none.hidden = open.length > 0;
 }
 
 function boxOf(alarm, holder) {

@@ -19,7 +19,10 @@ import { call, failureWords } from "./rest.js";
 
 const LEAST_WAIT_MS = 500;
 const TYPING_PAUSE_MS = 150;
-const SHARE = 10; // a page that takes long is fetched less often: at most a tenth of the time
+const SHARE = 10; // a page that takes long is fetched less often: about a tenth of the time
+const MOST_WAIT_MS = 10_000;
+const RETRY_MS = 3000;
+const OUTDATED_AFTER_MS = 20_000;
 const ANYWAY_S = 60; // some things change without an event
 
 /** @type {(selector: string, root?: ParentNode) => HTMLElement[]} */
@@ -34,6 +37,8 @@ class Source {
     this.timer = 0;
     this.requestCount = 0;
     this.isWaiting = false;
+    /** Since when an update is wanted and has not arrived; 0 if the page is current. */
+    this.wantedMs = 0;
     const paced = holder ?? all("[data-every-s]:not([data-source])")[0];
     setInterval(() => document.hidden || this.ask(), 1000 * Number(paced?.dataset.everyS ?? ANYWAY_S));
   }
@@ -47,6 +52,7 @@ class Source {
   }
 
   ask() {
+    this.wantedMs ||= Date.now();
     this.timer ||= setTimeout(() => this.fetchAfterAnswer(), this.waitMs);
   }
 
@@ -60,19 +66,25 @@ class Source {
   async fetch() {
     clearTimeout(this.timer);
     this.timer = 0;
-    if (this.holder?.closest("[hidden]")) return;
+    if (this.holder?.closest("[hidden]")) {
+      this.wantedMs = 0;
+      return;
+    }
+    this.wantedMs ||= Date.now();
     const startedMs = performance.now();
     this.requestCount += 1;
     const number = this.requestCount;
     this.isWaiting = true;
     const signal = AbortSignal.timeout(1000 * ANYWAY_S);
-    const answer = await fetch(this.address, { headers: { "X-Fetched": "1" }, signal }).catch(() => null); // the live stream reports an outage, and asks after it
+    const answer = await fetch(this.address, { headers: { "X-Fetched": "1" }, signal }).catch(() => null);
     const text = answer?.ok ? await answer.text().catch(() => "") : "";
     if (number !== this.requestCount) return;
     this.isWaiting = false;
     if (!this.holder && (answer?.status === 404 || answer?.redirected)) location.reload();
     else if (text && !answer?.redirected) this.show(new DOMParser().parseFromString(text, "text/html"));
-    this.waitMs = Math.max(LEAST_WAIT_MS, SHARE * (performance.now() - startedMs));
+    this.waitMs = Math.min(MOST_WAIT_MS, Math.max(LEAST_WAIT_MS, SHARE * (performance.now() - startedMs)));
+    if (!answer || answer.status >= 500 || (answer.ok && !text)) this.timer ||= setTimeout(() => this.fetchAfterAnswer(), RETRY_MS);
+    else this.wantedMs = this.timer ? Date.now() : 0;
   }
 
   /** @param {Document} page */
@@ -186,7 +198,10 @@ addEventListener("alarmschange", () => topics.includes("alarms") && ask()); // e
 document.addEventListener("visibilitychange", () => document.hidden || ask());
 fetchParts();
 
+/** The live stream can stay connected while requests for the page fail or take long. */
+const outdatedSinceMs = () => sources.find(({ wantedMs }) => wantedMs && Date.now() - wantedMs > OUTDATED_AFTER_MS)?.wantedMs ?? 0;
+
 /** The page's live stream. */
 export const stream = openLive((/** @type {import("./live.js").LiveStream} */ made) => {
   for (const topic of topics.filter((each) => each !== "alarms")) made.subscribe(topic, ask, takeEvent);
-});
+}, outdatedSinceMs);

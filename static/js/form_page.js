@@ -33,3 +33,12 @@ for (const mode of document.querySelectorAll("select[data-mode]")) {
 for (const field of document.querySelectorAll("input[data-local-zone]")) {
   if (field instanceof HTMLInputElement) field.value ||= Intl.DateTimeFormat().resolvedOptions().timeZone;
 }
+
+// Other fields depend on this choice, so the portal renders the form again, with what was typed.
+for (const choice of document.querySelectorAll("select[data-refreshes]")) {
+  choice.addEventListener("change", () => {
+    const form = choice.closest("form");
+    form?.append(Object.assign(document.createElement("input"), { type: "hidden", name: "_refresh" }));
+    form?.submit();
+  });
+}

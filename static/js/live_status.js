@@ -5,10 +5,15 @@ import { find, setData, setState, setText } from "./dom.js";
 import { clock, span } from "./format.js";
 import { LiveStream, liveUrl } from "./live.js";
 
-/** Open the page's one live stream; its state shows in the header and as data-fresh on <body>. */
-export function openLive(subscribeAll) {
-  let status = { state: "connecting", sinceMs: Date.now(), reason: "" };
+/**
+ * Open the page's one live stream; its state shows in the header and as data-fresh on <body>.
+ * `outdatedSinceMs` returns since when the page lacks an update although the stream is live; 0 if it does not.
+ */
+export function openLive(subscribeAll, outdatedSinceMs = () => 0) {
+  let ofStream = { state: "connecting", sinceMs: Date.now(), reason: "" };
   const show = () => {
+    const sinceMs = ofStream.state === "live" && outdatedSinceMs();
+    const status = sinceMs ? { state: "stale", sinceMs, reason: "the portal is slow to update this page" } : ofStream;
     const holder = find("#live-status");
     if (!holder) return;
     const words = status.state === "stale" ? `stale since ${clock(status.sinceMs / 1000)}` : status.state;
@@ -18,7 +23,7 @@ export function openLive(subscribeAll) {
     setData(document.body, "fresh", status.state === "live" ? "live" : status.state === "stale" ? "stale" : "loading");
   };
   const stream = new LiveStream(liveUrl(), (changed) => {
-    status = changed;
+    ofStream = changed;
     show();
     dispatchEvent(new CustomEvent("livechange", { detail: changed }));
   });

@@ -5,6 +5,9 @@ import { find, findAll, setText } from "./dom.js";
 import { moment, span, zone } from "./format.js";
 import { reveal } from "./tabs.js";
 
+// The portal groups figures into the reader's days.
+document.cookie = `time_zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; path=/; max-age=31536000; samesite=lax`;
+
 const store = {
   get(name) {
     try {

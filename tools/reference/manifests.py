@@ -45,13 +45,14 @@ def roles_page() -> Iterator[str]:
 
 def alarms_page() -> Iterator[str]:
     """Yield the blocks of ``alarms.md``."""
-    _require([name for name, kind in registry().alarms.items() if not kind.description])
+    _require([name for name, kind in registry().alarms.items() if kind.is_raised and not kind.description])
     yield from ("# Alarms", ALARMS)
     yield from _sections(
         ("Alarm", "Severity", "Opens", "Closes", "Meaning"),
         lambda app: [
             (f"**{kind.title}** `{name}`", kind.severity, _opens(kind), _closes(kind), kind.description)
             for name, kind in app.alarms.items()
+            if kind.is_raised
         ],
     )
 

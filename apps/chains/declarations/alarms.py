@@ -23,14 +23,13 @@ ALARMS = {
         description="An NF modified a packet field that its action profile does not declare. "
         "Correct the profile, then plan and apply the chain again.",
     ),
-    # No longer raised; declared so that alarms migrated from earlier versions stay visible.
     "chains.drift": AlarmKind(
         "Chain latency differs from plan",
         "warning",
         0,
         0,
         "/chains/{chain}/",
-        description="No longer raised.",
+        is_raised=False,
     ),
     "chains.function_silent": AlarmKind(
         "Network function unresponsive",
@@ -244,7 +243,6 @@ ALARMS = {
         description="A deployment that a task, the editor or a file requested has failed. An earlier version may be "
         "live. Fix the cause and apply the chain, or delete it.",
     ),
-    # The next three are no longer raised; declared so that stored alarms stay visible.
     "chains.sources_hidden": AlarmKind(
         "NAT hides denied hosts",
         "warning",
@@ -252,7 +250,7 @@ ALARMS = {
         0,
         "/chains/{chain}/",
         flaps=0,
-        description="No longer raised.",
+        is_raised=False,
     ),
     "chains.agent_bypasses": AlarmKind(
         "Old agent can bypass chains",
@@ -261,7 +259,7 @@ ALARMS = {
         0,
         "/devices/",
         flaps=0,
-        description="No longer raised.",
+        is_raised=False,
     ),
     "chains.site_chain_bypassed": AlarmKind(
         "Site's chain bypassed",
@@ -270,6 +268,6 @@ ALARMS = {
         0,
         "/chains/{chain}/",
         flaps=0,
-        description="No longer raised.",
+        is_raised=False,
     ),
 }

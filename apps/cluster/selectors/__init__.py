@@ -127,8 +127,8 @@ class ClusterLine:
     def may_lead_longer(self) -> bool:
         """Whether nobody looked just before the leader was seen first."""
         since, changes = self.cluster.leader_since, self.cluster.leader_changes
-        is_first = not changes or (since is not None and changes[-1][0] == since.timestamp())
-        return is_first and (len(changes) < 2 or changes[-2][1] is None)
+        at = next((at for at, each in enumerate(changes) if since and each[0] == since.timestamp()), None)
+        return not changes or (at is not None and (at == 0 or changes[at - 1][1] is None))
 
     @property
     def tells_leader(self) -> bool:

@@ -364,7 +364,9 @@ def _leader_note(row: Cluster, members: Sequence[ClusterMember], now: datetime) 
     ):
         return None  # from members whose status predates the last election; a restored cluster outlasts this
     if not is_same_leadership((row.leader, row.leader_term), (leader, term)):
-        row.leader_since = now
+        # A term has one leader, so a gap in the reports does not end its leadership.
+        known = (at_s for at_s, *was in row.leader_changes if leader and term and was == [leader, term])
+        row.leader_since = datetime.fromtimestamp(next(known, now.timestamp()), UTC)
     row.leader, row.leader_term = leader, term
     return _change_note(row, now, leader, term)
 

@@ -137,7 +137,7 @@ def _set_alarm(assurance: Assurance, reading: Reading) -> None:
             key=key,
             subject=row.name,
             words=message,
-            data={"name": row.name},
+            data={"name": row.name, "sites": [row.source_id, row.destination_id]},
             site_id=row.source_id,
         )
     assurance.alarm_kind = kind

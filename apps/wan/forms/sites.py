@@ -6,22 +6,25 @@ from ipaddress import ip_interface, ip_network
 from typing import Any
 
 from django import forms
+from django.db import transaction
 
 from apps.wan.engine.internet_policy import HEADQUARTERS, OFF
 from apps.wan.models import SitePair
 from apps.wan.selectors.bonding import BONDING_FIELDS
 from apps.wan.services.branch_table import BranchSerializer as BranchSerializer
 from apps.wan.services.branch_table import branch_arguments, branch_rows
-from apps.wan.services.branches import Uplink, branch_add, branches_add, site_add
+from apps.wan.services.branches import Uplink, branch_add, branches_add, input_of, site_add
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.notations import list_items, with_prefix_length
-from nfvportal.common.inputs.values import parse_rate
+from nfvportal.common.inputs.values import format_rate, parse_rate
 from nfvportal.portal.inventory.models import Device, Interface
 from nfvportal.portal.inventory.services import Actor
 from nfvportal.portal.web.pages.fields import RateField, TableForm
 from nfvportal.portal.web.pages.form_layout import PageForm, Step
 
 MBPS = 10**6
+BRANCHES_TRIED = 20
+BRANCHES_SHOWN = 100
 _PRIVATE = [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")]
 # A comma separates uplinks, unless it is the decimal mark of a rate.
 _BETWEEN_UPLINKS = re.compile(r"[;\n]|,(?![0-9])|,(?=[^\s,]+\s+[0-9])")
@@ -70,13 +73,8 @@ class FirstSiteForm(PageForm):
         return gateway, gateway.get_absolute_url(), code
 
     def _field_of(self, path: str) -> str | None:
-        name = path.partition("[")[0]
-        names = {
-            "virtual_subnets": "networks",
-            "remote_prefixes": "remote_networks",
-            "networks.prefix": "address",
-        }
-        name = names.get(name, name)
+        name = input_of(path)
+        name = {"networks.prefix": "address", "links": "internet_links"}.get(name, name)
         return name if name in self.fields else None
 
 
@@ -89,7 +87,9 @@ class BranchForm(FirstSiteForm):
 
     heading, page_links = "Add a branch", [("Add a headquarters", "?headquarters")]
 
-    headquarters = forms.ChoiceField(label="Headquarters gateway")
+    headquarters = forms.ChoiceField(
+        label="Headquarters gateway", widget=forms.Select({"data-refreshes": ""})
+    )
     interface = forms.CharField(
         label="LAN interface", max_length=15, required=False, help_text="The gateway's LAN port, e.g. lan0."
     )
@@ -232,27 +232,51 @@ class BranchForm(FirstSiteForm):
 class BranchTableForm(TableForm):
     """Many branches in a table. After validation, ``bodies`` holds the REST body of each."""
 
+    dry_run = forms.BooleanField(required=False)
     bodies: list[dict[str, Any]]
+    lines: list[int]
 
     def clean(self) -> dict[str, Any]:
         """Read and validate the rows."""
         super().clean()
         if not self.errors:
             try:
-                self.bodies = [body for _, body in branch_rows(*self.table_input)]
+                self.lines, self.bodies = map(list, zip(*branch_rows(*self.table_input), strict=True))
             except InvalidInputError as error:
                 self.add_table_error(f"Nothing was added: {error}")
         return self.cleaned_data
 
-    @property
-    def branches(self) -> list[dict[str, Any]]:
-        """The arguments of ``branch_add`` for each row."""
-        return [branch_arguments(body) for body in self.bodies]
+    def preview(self, actor: Actor) -> dict[str, Any]:
+        """Try the first branches, and return what the page shows of the table; nothing if one cannot be added."""
+        with transaction.atomic():
+            pairs = self.save(actor, first=BRANCHES_TRIED)
+            transaction.set_rollback(True)
+        if not pairs:
+            return {}
+        return {
+            "kept": self.keep(),
+            "count": len(self.bodies),
+            "tried_count": len(pairs),
+            "rows": [
+                body | {"line": line, "links": list(map(_uplink_text, branch_arguments(body)["uplinks"]))}
+                for line, body in zip(self.lines, self.bodies[:BRANCHES_SHOWN], strict=False)
+            ],
+        }
 
-    def save(self, actor: Actor) -> list[tuple[SitePair, str]]:
-        """Add all branches; an empty list when one cannot be, which the form then says."""
+    def save(self, actor: Actor, first: int | None = None) -> list[tuple[SitePair, str]]:
+        """Add all branches, or the first ones; an empty list when one cannot be, which the form then says."""
         try:
-            return branches_add(branches=self.branches, actor=actor)
+            branches = [branch_arguments(body) for body in self.bodies[:first]]
+            return branches_add(branches=branches, actor=actor, lines=self.lines)
         except InvalidInputError as error:
             self.add_table_error(f"Nothing was added: {error}")
             return []
+
+
+def _uplink_text(uplink: Uplink) -> str:
+    way = f"tunnel from {uplink.over}" if uplink.over else "direct"
+    return ", ".join(
+        filter(
+            None, (f"{way} to {uplink.headquarters.name}", format_rate(uplink.capacity_bps), uplink.provider)
+        )
+    )

@@ -115,7 +115,7 @@ class UplinkAddForm(ChangeForm):
         for pair in self._pairs:
             is_backup = own.headquarters_rank and pair.headquarters_rank and not is_direct
             if far := chosen if pair == own else is_backup and _tunnel_end(pair):
-                if any({row.link.a, row.link.b} == {near, far} for row in pair.links.all()):
+                if any(near in (row.link.a, row.link.b) for row in pair.links.all()):
                     raise InvalidInputError("interface", f"{port} is an uplink already.")
                 link = {"name": next(names), "kind": "wan", "a": f"{gateway}:{port}", "b": str(far), **given}
                 before = _link_names(pair)

@@ -3,6 +3,7 @@
 from typing import Final
 
 from nfvportal.plugins import State
+from nfvportal.portal.inventory.models import DeviceStatus
 
 # From this loss on, the timeline has a finding, and a link is shown as lossy even if the gateways still use it.
 LOSS_RATIO: Final = 0.02
@@ -14,6 +15,7 @@ BADGES: Final[dict[str, tuple[State, str]]] = {
     "unknown": ("unknown", "unknown"),
     "pausing": ("degraded", "stalling"),
     "drained": ("degraded", "drained"),
+    "pending": ("unknown", "pending"),
     "up": ("up", "up"),
 }
 
@@ -21,3 +23,8 @@ BADGES: Final[dict[str, tuple[State, str]]] = {
 def high_loss_ratio(mean_loss_ratio: float | None) -> float | None:
     """Return a link's recent loss if that makes it lossy, on every page and for its site; else ``None``."""
     return mean_loss_ratio if mean_loss_ratio and mean_loss_ratio >= LOSS_RATIO else None
+
+
+def is_pending(state: str, *agent_statuses: str) -> bool:
+    """Whether a link or a site pair only waits for the enrolment of a gateway, which is no fault."""
+    return state == "unknown" and DeviceStatus.UNKNOWN in agent_statuses

@@ -11,7 +11,7 @@ from apps.wan.mapping import worst_state_name
 from apps.wan.models import LinkState, SitePair, WanLink
 from apps.wan.selectors import FRESH, busier_bps, links_of_user
 from apps.wan.selectors.addresses import pair_url
-from apps.wan.selectors.link_badges import BADGES, LOSS_RATIO, high_loss_ratio
+from apps.wan.selectors.link_badges import BADGES, LOSS_RATIO, high_loss_ratio, is_pending
 from apps.wan.selectors.pair_lines import rate_text
 from nfvportal.plugins import Cell, SiteSection
 from nfvportal.portal.accounts.access import AnyUser
@@ -41,6 +41,7 @@ def link_summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
     rows = links.values(
         *("link__name", "link__provider", "link__capacity_bps", "pair__name", "drain"),
         *("pair__gateway_a__site", "pair__gateway_b__site"),
+        *("pair__gateway_a__status", "pair__gateway_b__status"),
         *("latest__at", "latest__rx_bps", "latest__tx_bps", "latest__rtt_ms", "latest__mean_loss_ratio"),
     ).annotate(reported=ArrayAgg("states__state"))
     fresh_after = timezone.now() - FRESH
@@ -48,7 +49,9 @@ def link_summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
     for row in rows.order_by("link__name"):
         state = worst_state_name(filter(None, row["reported"]))
         is_reported_failed = any(row["reported"]) and state not in WORKING
-        if state != "down" and (row["latest__at"] is None or row["latest__at"] < fresh_after):
+        if is_pending(state, row["pair__gateway_a__status"], row["pair__gateway_b__status"]):
+            state, is_reported_failed = "pending", False
+        elif state != "down" and (row["latest__at"] is None or row["latest__at"] < fresh_after):
             state = "unknown"
         elif state == "up" and high_loss_ratio(row["latest__mean_loss_ratio"]):
             state = "lossy"

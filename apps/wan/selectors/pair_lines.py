@@ -12,7 +12,7 @@ from apps.wan.engine.pair_verdict import WORKING
 from apps.wan.events import AgentData, PairData, PairLink
 from apps.wan.models import SitePair, WanLink
 from apps.wan.selectors import FRESH
-from apps.wan.selectors.link_badges import LOSS_RATIO
+from apps.wan.selectors.link_badges import LOSS_RATIO, is_pending
 from apps.wan.selectors.summaries import pair_summaries
 from nfvportal.portal.web.pages.durations import duration_text
 
@@ -22,6 +22,7 @@ STATES: Final = {
     "unknown": "no failover",
     "stale": "stale",
     "degraded": "degraded",
+    "pending": "pending",
     "up": "up",
 }
 RANKS: Final = {state: rank for rank, state in enumerate(STATES)}
@@ -49,10 +50,13 @@ class PairLine:
     pair: PairData
     age: str
     now_s: float
+    is_pending: bool = False
 
     @property
     def state(self) -> str:
         """A key of ``STATES``."""
+        if self.is_pending:
+            return "pending"
         return "stale" if self.age and self.pair["state"] in ("up", "degraded") else self.pair["state"]
 
     @property
@@ -63,17 +67,21 @@ class PairLine:
     @property
     def badge(self) -> str:
         """The colour and shape of its state."""
-        return "warning" if self.state == "unknown" else self.state
+        return {"unknown": "warning", "pending": "unknown"}.get(self.state, self.state)
 
     @property
     def label(self) -> str:
         """The text of its badge."""
+        if self.is_pending:
+            return "pending"
         label = STATES[self.pair["state"]]
         return f"was {label}" if self.age and self.state != "unknown" else label
 
     @property
     def detail(self) -> str:
         """The diagnosis."""
+        if self.is_pending:
+            return self.age
         prefix = "Last report: " if self.age and self.state != "unknown" else ""
         return f"{self.age} {prefix}{self.pair['message']}".strip()
 
@@ -132,7 +140,13 @@ def pair_lines(pairs: QuerySet[SitePair], now_s: float) -> list[PairLine]:
     losing = WanLink.objects.filter(latest__mean_loss_ratio__gte=LOSS_RATIO, latest__at__gte=fresh_after)
     lossy = set(losing.order_by().values_list("link__name", flat=True))
     lines = [
-        PairLine(_with_losses(pair, lossy), _age(pair, agents, now_s), now_s) for pair in summaries["pairs"]
+        PairLine(
+            _with_losses(pair, lossy),
+            _age(pair, agents, now_s),
+            now_s,
+            is_pending(pair["state"], *(agents[end["gateway"]]["status"] for end in (pair["a"], pair["b"]))),
+        )
+        for pair in summaries["pairs"]
     ]
     return sorted(lines, key=lambda line: line.rank)
 
@@ -174,7 +188,8 @@ def lines_verdict(lines: Sequence[PairLine]) -> tuple[str, str]:
     parts = [
         f"{counts[state]:,} {label}" for state, label in labels.items() if counts[state] and state != "up"
     ]
-    state = "down" if counts["down"] else "degraded" if parts else "up"
+    faults = counts.keys() - {"up", "pending"}
+    state = "down" if counts["down"] else "degraded" if faults else "pending" if counts["pending"] else "up"
     return state, ", ".join([*parts, f"{counts['up']:,} of {len(lines):,} site pairs up."])
 
 

@@ -25,10 +25,11 @@ NEXT_STEPS: Final = (
 )
 
 
-def branch_import_start(*, bodies: Sequence[Mapping[str, Any]], user: User) -> Job:
+def branch_import_start(*, bodies: Sequence[Mapping[str, Any]], user: User, lines: Sequence[int] = ()) -> Job:
     """Start the job for branches in the shape of ``POST /api/v1/wan/branches/``."""
     # As text, because only text is shortened in the job's progress messages.
-    return job_start(kind=KIND, params={"count": len(bodies), "branches": json.dumps(bodies)}, user=user)
+    params = {"count": len(bodies), "branches": json.dumps(bodies), "lines": json.dumps(lines)}
+    return job_start(kind=KIND, params=params, user=user)
 
 
 def run(job: JobHandle) -> dict[str, Any]:
@@ -45,8 +46,9 @@ def _import(job: JobHandle) -> None:
     job.progress(0.0, "Validating")
     serializer = BranchSerializer()
     branches = [validated(serializer, body) for body in json.loads(job.params["branches"])]
+    lines = json.loads(job.params.get("lines", "[]"))
     with bulk_changes():
-        for done, _ in enumerate(branches_create(branches=branches, actor=job.user), 1):
+        for done, _ in enumerate(branches_create(branches=branches, actor=job.user, lines=lines), 1):
             job.progress(done / (len(branches) + 1), f"Adding branches: {done:,} of {len(branches):,}")
             if done % CHECKPOINT_EVERY == 0:
                 job.checkpoint()

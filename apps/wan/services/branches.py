@@ -10,6 +10,7 @@ from apps.wan.models import LanNetwork, SitePair
 from apps.wan.services.lan import lan_save
 from apps.wan.services.pairs import Subnet, capacity_check, pair_save
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.text import place
 from nfvportal.portal.audit.journal import journal
 from nfvportal.portal.inventory.bulk import bulk_changes
 from nfvportal.portal.inventory.enrolment import UNNAMED, enrolment_open, enrolments_open
@@ -18,6 +19,13 @@ from nfvportal.portal.inventory.selectors import free_tunnel_ports
 from nfvportal.portal.inventory.services import Actor, entity_save
 
 GATEWAY = "wan.gateway"
+# The input of a branch, by the field of the object that is made of it.
+_INPUTS = {
+    "virtual_subnets": "networks",
+    "remote_prefixes": "remote_networks",
+    "gateway_b": "headquarters",
+    "gateway_a": "name",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +117,14 @@ def _branch_create(
     settings: Mapping[str, Any] | None = None,
 ) -> SitePair:
     gateway = _gateway_add(name, title, actor)
-    links = [_link(gateway, number, uplink, ports, actor) for number, uplink in enumerate(uplinks, 1)]
+    if twice := [
+        port for port, count in Counter(each.over for each in uplinks).items() if port and count > 1
+    ]:
+        raise InvalidInputError("links", f"{twice[0]} is listed twice")
+    try:
+        links = [_link(gateway, number, uplink, ports, actor) for number, uplink in enumerate(uplinks, 1)]
+    except InvalidInputError as error:
+        raise InvalidInputError("links", str(error)) from error
     if lan:
         if any(uplink.over == lan["interface"] for uplink in uplinks):
             raise InvalidInputError("interface", f"{lan['interface']} is an uplink; select a LAN port")
@@ -126,32 +141,49 @@ def _branch_create(
     return pair_save(pair=pair, links=links, subnets=subnets, actor=actor)
 
 
-def branches_add(*, branches: Sequence[Mapping[str, Any]], actor: Actor) -> list[tuple[SitePair, str]]:
+def branches_add(
+    *, branches: Sequence[Mapping[str, Any]], actor: Actor, lines: Sequence[int] = ()
+) -> list[tuple[SitePair, str]]:
     """Make many branches, all or none; each has the arguments of ``branch_add``, and gets its result.
 
     Raises:
         InvalidInputError: names the branch and the field.
     """
     with bulk_changes():
-        pairs = list(branches_create(branches=branches, actor=actor))
+        pairs = list(branches_create(branches=branches, actor=actor, lines=lines))
         codes = enrolments_open(devices=[pair.gateway_a for pair in pairs], actor=actor)
     return list(zip(pairs, codes, strict=True))
 
 
-def branches_create(*, branches: Sequence[Mapping[str, Any]], actor: Actor) -> Iterator[SitePair]:
+def branches_create(
+    *, branches: Sequence[Mapping[str, Any]], actor: Actor, lines: Sequence[int] = ()
+) -> Iterator[SitePair]:
     """Make branches without enrolment codes, and yield each one's site pair. Call it within ``bulk_changes``.
 
     Raises:
-        InvalidInputError: names the branch and the field.
+        InvalidInputError: names the branch and the field, and the branch's line if it came from a table.
     """
     for gateway, count in Counter(branch["headquarters"] for branch in branches).items():
         capacity_check("headquarters", gateway, count)
     ports = free_tunnel_ports()
-    for branch in branches:
+    for index, branch in enumerate(branches):
         try:
             yield _branch_create(**branch, actor=actor, ports=ports)
         except InvalidInputError as error:
-            raise InvalidInputError(f"branch {branch['name']}: {error.field}", error.limit) from error
+            where = f"branch {branch['name']}: {input_of(error.field)}"
+            raise InvalidInputError(
+                place("", lines[index], where) if lines else where, error.limit
+            ) from error
+
+
+def input_of(path: str) -> str:
+    """Return the input of a branch that an error is about.
+
+    >>> input_of("virtual_subnets[0].prefix"), input_of("title")
+    ('networks', 'title')
+    """
+    name = path.partition("[")[0]
+    return _INPUTS.get(name, name)
 
 
 def _link(gateway: Device, number: int, uplink: Uplink, ports: Iterator[int], actor: Actor) -> Link:

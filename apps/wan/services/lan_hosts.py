@@ -115,20 +115,41 @@ def host_reports_ingest(batches: DeviceBatches) -> None:
     hosts_store(list(sightings))
     _busiest_store(rows(BUSIEST, "busy_host", counting))
     _hits_add(reports, rows(HITS, "rule_key", reports))
-    DeniedConnection.objects.bulk_create(
+    denied = DeniedConnection.objects.bulk_create(
         DeniedConnection(
             gateway_id=pk, first_at=moment_of(row["first_at_s"]), at=moment_of(row["at_s"]), rule=row["denied_by"],
             source=row["source"], destination=row["destination"], service=row["service"], packet_count=row["hit_count"],
         )
         for pk, row in rows(DENIED, "denied_by", counting)
     )  # fmt: skip
-    BlockedName.objects.bulk_create(
+    blocked = BlockedName.objects.bulk_create(
         BlockedName(
             gateway_id=pk, at=moment_of(row["at_s"]), source=row["source"], destination=row["destination"],
             website=row["website"], reason=row["reason"], query_count=row["hit_count"],
         )
         for pk, row in rows(BLOCKED, "website", counting)
     )  # fmt: skip
+    hosts_touch(
+        [Sighting(each.gateway_id, "", each.source, each.at) for each in denied]
+        + [Sighting(each.gateway_id, "", each.source, each.at) for each in blocked]
+    )
+
+
+def hosts_touch(sightings: Collection[Sighting]) -> None:
+    """Note that known hosts have sent packets. An address belongs to the host that had it last."""
+    if not sightings:
+        return
+    hosts = LanHost.objects.filter(
+        gateway__in={each.gateway_id for each in sightings},
+        addresses__overlap=list({each.address for each in sightings}),
+    )
+    holders = {(host.gateway_id, own): host for host in hosts.order_by("seen_at") for own in host.addresses}
+    changed = set()
+    for each in sightings:
+        if (host := holders.get((each.gateway_id, each.address))) and each.at > host.seen_at:
+            host.seen_at = each.at
+            changed.add(host)
+    rows_update(changed, ["seen_at"])
 
 
 def hosts_store(sightings: Collection[Sighting]) -> None:

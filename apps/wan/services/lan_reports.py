@@ -18,7 +18,7 @@ from apps.wan.models import Standby
 from apps.wan.models.history import LanHost
 from apps.wan.models.lan import DhcpReservation, LanNetwork, LanReport, UsageHour
 from apps.wan.selectors.lan import LIVE_WITHIN, talkers_sum
-from apps.wan.services.lan_hosts import Sighting, counting_gateways, hosts_store
+from apps.wan.services.lan_hosts import Sighting, counting_gateways, hosts_store, hosts_touch
 from apps.wan.services.reports import moment_of
 from apps.wan.services.rows import NAME, DeviceBatches, DeviceRows, rows_of
 from apps.wan.services.samples import LATE_AT_MOST, is_storable
@@ -154,7 +154,7 @@ def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
         names[gateway_id][own] = name
     stored = UsageHour.objects.filter(gateway__in=reports, hour__in={_hour_of(row) for _, row in rows})
     hours = {(each.gateway_id, each.hour): each for each in stored}
-    newer = set()
+    newer, silent = set(), []
     for device_id, row in rows:
         report, at = reports[device_id], moment_of(row["at_s"])
         talkers = {kind: dict(_talkers(row[kind], names[device_id])) for kind in KINDS}
@@ -164,6 +164,12 @@ def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
                 and row["interval_s"] < LIVE_WITHIN.total_seconds() < (at - report.usage_at).total_seconds()
             ):
                 device_announce(device_id)  # the first rates under a lease
+            # ``last_seen`` reads the latest usage, so a host that leaves it keeps its time in its own row.
+            silent += [
+                Sighting(device_id, "", own, report.usage_at)
+                for own, (_, up_bytes, _) in report.usage.get("hosts", {}).items()
+                if report.usage_at and up_bytes and not talkers["hosts"].get(own, (0, 0))[1]
+            ]
             report.usage, report.usage_at = {"interval_s": row["interval_s"], **talkers}, at
             newer.add(report)
         if any(talkers.values()):
@@ -172,6 +178,7 @@ def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
             )
             for kind in KINDS:
                 setattr(hour, kind, talkers_sum([getattr(hour, kind), talkers[kind]], KEPT_PER_HOUR))
+    hosts_touch(silent)
     rows_update(newer, ["usage", "usage_at"])
     rows_update([each for each in hours.values() if each.pk], KINDS)
     UsageHour.objects.bulk_create([each for each in hours.values() if each.pk is None])

@@ -1,9 +1,10 @@
 """The list of hosts, and the page of one."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 from functools import partial
 from typing import Final
 from urllib.parse import urlencode
+from zoneinfo import ZoneInfo
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, render
@@ -74,7 +75,7 @@ def host(request: HttpRequest, pk: int) -> HttpResponse:
         "failed_apps": failed_apps,
         "panels": [
             panel_block(f"records-{at}", panel).context
-            for at, panel in enumerate([_usage_panel(row), denied, *others], 1)
+            for at, panel in enumerate([_usage_panel(row, _zone_of(request)), denied, *others], 1)
         ],
         "crumbs": [(str(site), site.get_absolute_url()), ("LAN", tab_url(site.pk, "lan"))],
     }
@@ -105,10 +106,17 @@ def _reserve_query(row: LanHost, network: LanNetwork | None) -> str:
     )
 
 
-def _usage_panel(row: LanHost) -> SitePanel:
+def _zone_of(request: HttpRequest) -> tzinfo:
+    try:
+        return ZoneInfo(request.COOKIES.get("time_zone", "UTC"))
+    except (KeyError, ValueError, OSError):
+        return UTC
+
+
+def _usage_panel(row: LanHost, zone: tzinfo) -> SitePanel:
     days: dict[str, list[dict[str, float]]] = {}
     for hour in reversed(host_usage(row)):
-        days.setdefault(f"{datetime.fromtimestamp(hour['at_s'], UTC):%Y-%m-%d}", []).append(hour)
+        days.setdefault(f"{datetime.fromtimestamp(hour['at_s'], zone):%Y-%m-%d}", []).append(hour)
     rows = []
     for day, hours in days.items():
         peak = max(hours, key=lambda each: each["down_bytes"] + each["up_bytes"])
@@ -118,13 +126,13 @@ def _usage_panel(row: LanHost) -> SitePanel:
         )
         sizes = (size_text(int(sum(each[name] for each in hours))) for name in ("down_bytes", "up_bytes"))
         most = size_text(int(peak["down_bytes"] + peak["up_bytes"]))
-        text = f"{datetime.fromtimestamp(peak['at_s'], UTC):%H:00} UTC, {most}"
+        text = f"{datetime.fromtimestamp(peak['at_s'], zone):%H:%M}, {most}"
         rows.append(
             [Cell(day), *map(Cell, sizes), Cell(text, f"/sites/{row.gateway.site_id}/history/?{query}")]
         )
     return SitePanel(
         "Usage",
-        ("Day (UTC)", "Download", "Upload", "Busiest hour"),
+        (f"Day ({zone})", "Download", "Upload", "Busiest hour"),
         rows,
         "No traffic over the WAN was recorded.",
     )

@@ -1,10 +1,10 @@
 """The list of site pairs, and the form that adds a site."""
 
 import time
-from typing import Final
+from typing import Any, Final
 
 from django.contrib.auth.models import User
-from django.db.models import Count, Exists, OuterRef
+from django.db.models import Count, Exists, OuterRef, Q
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 
@@ -55,26 +55,35 @@ def site_add(request: HttpRequest) -> HttpResponse:
     """Add a site by one form, and show the line that makes a machine its gateway. The first is the headquarters."""
     joined = Device.objects.filter(roles__contains=["wan.gateway"]).exclude(interfaces=None)
     is_branch = Exists(SitePair.objects.filter(gateway_a=OuterRef("pk")))
-    ranked = joined.annotate(branch_count=Count("pairs_b")).order_by("-branch_count", is_branch, "name")
+    counted = joined.filter(standby_for=None).annotate(branch_count=Count("pairs_b"))
+    ranked = counted.filter(Q(branch_count__gt=0) | ~is_branch).order_by("-branch_count", "name")
     gateways = list(ranked[:MAX_GATEWAYS_OFFERED])
     is_first = not gateways or "headquarters" in request.GET
     kind = FirstSiteForm if is_first else BranchForm
-    many = BranchTableForm(request.POST, request.FILES) if "table" in request.POST else BranchTableForm()
+    is_table = "table" in request.POST or "kept" in request.POST
+    many = BranchTableForm(request.POST, request.FILES) if is_table else BranchTableForm()
     form = page_form(request, lambda data: kind(gateways, None if many.is_bound else data))
-    if many.is_valid() and len(many.bodies) > MAX_BRANCHES_AT_ONCE:
+    preview: dict[str, Any] = {}
+    if "_refresh" in request.POST:
+        form.errors.clear()
+    elif many.is_valid() and many.cleaned_data["dry_run"]:
+        preview = many.preview(request.user)
+    elif many.is_valid() and len(many.bodies) > MAX_BRANCHES_AT_ONCE:
         assert isinstance(request.user, User)
-        return redirect(f"/jobs/{branch_import_start(bodies=many.bodies, user=request.user).id}/")
-    if many.is_valid() and (pairs := many.save(request.user)):
+        return redirect(
+            "job", branch_import_start(bodies=many.bodies, user=request.user, lines=many.lines).id
+        )
+    elif many.is_valid() and (pairs := many.save(request.user)):
         lines = [(pair.gateway_a, join_line(portal_url(request), code)) for pair, code in pairs]
         return render(request, "wan/sites_added.html", {"lines": lines})
-    if request.method == "POST" and form.is_valid() and (added := form.save(request.user)):
+    elif request.method == "POST" and form.is_valid() and (added := form.save(request.user)):
         gateway, page, code = added
         shown = {"gateway": gateway, "page": page, "join_line": join_line(portal_url(request), code)}
         return render(request, "wan/site_added.html", shown)
     return render(
         request,
         "wan/site_add.html",
-        {"form": form, "many": many, "is_first": is_first},
+        {"form": form, "many": many, "is_first": is_first, "table_preview": preview},
     )
 
 

@@ -129,11 +129,11 @@ def about_filter(about: str) -> Q:
 
 
 def open_alarms(user: AbstractBaseUser | AnonymousUser | None = None) -> QuerySet[Alarm]:
-    """Return the open alarms, those that a user may see, worst first, then newest."""
+    """Return the open alarms, those that a user may see, worst first, then those that last, then newest."""
     critical = [name for name, kind in KINDS.items() if kind.severity == "critical"]
     is_worst = Case(When(kind__in=critical, then=Value(0)), default=Value(1))
     rows = within_sites(alarm_list(state="open"), user, "site_id", device="device_id")
-    return rows.order_by(is_worst, "-opened_at", "-id")
+    return rows.order_by(is_worst, "-lasts", "-opened_at", "-id")
 
 
 def alarm_spans(rows: Iterable[Alarm]) -> Iterator[Span]:

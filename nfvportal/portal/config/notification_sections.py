@@ -130,6 +130,6 @@ def _kinds_field() -> forms.Field:
     return widgets.ChoicesField(
         {
             name: f"{name}: all" if name in apps else f"{name.partition('.')[0]}: {KINDS[name].title}"
-            for name in sorted({*apps, *KINDS})
+            for name in sorted({*apps, *(name for name, kind in KINDS.items() if kind.is_raised)})
         }
     )

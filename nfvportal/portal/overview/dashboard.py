@@ -67,7 +67,7 @@ def _for_all_users(layout: str) -> dict[str, Any]:
     # The sort is stable, so the newest stay first among equals.
     alarms = sorted(
         (alarm for alarm in recent if alarm.is_open),
-        key=lambda alarm: (KINDS[alarm.kind].severity != "critical", bool(alarm.taken_by)),
+        key=lambda alarm: (KINDS[alarm.kind].severity != "critical", not alarm.lasts, bool(alarm.taken_by)),
     )
     sites = site_statuses(Site.objects.all(), alarms)
     labels = {site.pk: site.label for site in sites}

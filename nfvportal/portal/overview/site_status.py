@@ -118,18 +118,22 @@ def _app_faults(sites: QuerySet[Site]) -> dict[int, str]:
 def _state(agents: Sequence[Agent], alarms: Sequence[Alarm], fault: str) -> tuple[str, str]:
     """Return a site's state, and the reason for it."""
     offline = [agent.name for agent in agents if agent.status == DeviceStatus.OFFLINE]
-    if alarms and KINDS[alarms[0].kind].severity == "critical":
+    current = [alarm for alarm in alarms if alarm.lasts]
+    # An alarm stays open for a while after its cause has ended. It names the reason only if nothing is wrong now.
+    if alarms and KINDS[alarms[0].kind].severity == "critical" and not (fault or current):
         return "down", alarms[0].words
+    if current and KINDS[current[0].kind].severity == "critical":
+        return "down", current[0].words
     if offline and len(offline) == len(agents):
         return "offline", "No agent is connected. Devices keep their configuration; traffic may still flow."
-    if alarms:
-        return "degraded", alarms[0].words
+    if current:
+        return "degraded", current[0].words
     if offline:
         return "degraded", f"Offline: {names_line(offline)}."
     if failed := [agent.name for agent in agents if agent.has_error]:
         return "degraded", f"Configuration error on {names_line(failed)}."
-    if fault:
-        return "degraded", fault
+    if fault or alarms:
+        return "degraded", fault or alarms[0].words
     if new := [agent.name for agent in agents if agent.status == DeviceStatus.UNKNOWN]:
         return "pending", f"Never connected: {names_line(new)}."
     return ("up", "") if agents else ("unmanaged", "No device has a role.")

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from nfvportal.portal.overview import event_views, site_removal, timeline_views, views
+from nfvportal.portal.overview import alarm_views, event_views, site_removal, timeline_views, views
 from nfvportal.portal.overview.explain.views import explain
 
 urlpatterns = [
@@ -16,6 +16,7 @@ urlpatterns = [
     path("sites/<int:pk>/edit/", views.site_edit, name="site-edit"),
     path("sites/<int:pk>/remove/", site_removal.remove, name="site-remove"),
     path("sites/<int:pk>/<slug:tab>/", views.site, name="site-tab"),
+    path("alarms/", alarm_views.index, name="alarms"),
     path("search/", views.search, name="search"),
     path("events/", event_views.events, name="events"),
 ]

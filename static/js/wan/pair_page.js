@@ -66,7 +66,7 @@ function showVerdict(links, nowS) {
   const verdict = find("#pair-verdict");
   const isOld = isStreamStale() || state === "stale";
   const [chipState, label] = isStreamStale() ? ["stale", "stale"] : chip;
-  setData(verdict, "state", isOld ? "unknown" : state === "unknown" ? "degraded" : state);
+  setData(verdict, "state", isOld || state === "pending" ? "unknown" : state === "unknown" ? "degraded" : state);
   setState(find(".state", verdict), chipState, label);
   setText(find(".verdict-words", verdict), isStreamStale() ? `Last update at ${clock(stream.sinceMs / 1000)}: ${words}` : words);
   setText(find(".since", verdict), pair.since_s && !isOld ? `since ${moment(pair.since_s)} (${span(nowS - pair.since_s)})` : "");

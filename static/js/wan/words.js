@@ -32,6 +32,8 @@ function ageWords(pair, agents, nowS, staleAfterS) {
 export function pairWords(pair, agents, nowS, staleAfterS) {
   const age = ageWords(pair, agents, nowS, staleAfterS);
   const [chipState, label] = CHIPS[pair.state];
+  const isPending = pair.state === "unknown" && [pair.a, pair.b].some((end) => agents.get(end.gateway)?.status === "unknown");
+  if (isPending) return { state: "pending", chip: ["unknown", "pending"], words: age };
   if (!age) return { state: pair.state, chip: [chipState, label], words: pair.message };
   if (pair.state === "unknown") return { state: pair.state, chip: [chipState, label], words: `${age} ${pair.message}` };
   const state = pair.state === "down" ? pair.state : "stale";

@@ -269,7 +269,7 @@ def test_a_job_with_one_bad_branch_stores_nothing(hubs):
     started = admin.post(IMPORT, rows, "application/json")
     assert started.status_code == admin.post(IMPORT, branch_table([7]), "text/csv").status_code == 202
     run_job(started.json()["id"])
-    assert "branch b5: virtual_subnets[0].prefix" in admin.get(started["Location"]).json()["error"]
+    assert "branch b5: networks: 10.100.1.0/25 overlaps" in admin.get(started["Location"]).json()["error"]
     assert (Site.objects.count(), Link.objects.count()) == (HUB_COUNT, 0)
 
 

@@ -80,6 +80,7 @@ def table_import(
     is_dry_run: bool,
     source: str = "",
     progress: Callable[[int, int], None] = lambda done, total: None,
+    first: int | None = None,
 ) -> ImportOutcome:
     """Create or update rows of a table: all or none. Columns that are left out stay as they are.
 
@@ -91,6 +92,7 @@ def table_import(
         is_dry_run: check everything, change nothing.
         source: the file's name, for errors.
         progress: called with (rows done, rows in all).
+        first: take only so many rows.
 
     Raises:
         InvalidInputError: lists up to ``MAX_ERRORS`` faults with line and field; nothing was changed.
@@ -100,7 +102,7 @@ def table_import(
     faults: list[str] = []
     with bulk_changes():
         importer = _Importer(table, parsed, actor)
-        for index, (line, cells) in enumerate(parsed.rows):
+        for index, (line, cells) in enumerate(parsed.rows[:first]):
             try:
                 counts[importer.take(cells)] += 1
             except InvalidInputError as error:

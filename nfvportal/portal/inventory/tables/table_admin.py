@@ -8,7 +8,7 @@ from django.contrib import admin, messages
 from django.contrib.admin.options import BaseModelAdmin
 from django.contrib.auth.models import User
 from django.core.exceptions import PermissionDenied
-from django.db import models
+from django.db import models, transaction
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
@@ -18,6 +18,9 @@ from nfvportal.common.checks import nested_at_most
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import split_list
 from nfvportal.portal.accounts.read_only import WholeAdmin
+from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.config.changes.diffs import Differ
+from nfvportal.portal.config.changes.edits import Applied
 from nfvportal.portal.inventory.tables.csv_exchange import (
     columns_of,
     table_import,
@@ -35,11 +38,9 @@ _FORM_FIELDS: Final = {"rate": RateField, "port": PortField, "mac": MacField}
 
 
 class ImportForm(TableForm):
-    """A table to import."""
+    """A table to import. The page sends ``dry_run`` first, and then confirms the preview."""
 
-    dry_run = forms.BooleanField(
-        required=False, initial=True, help_text="Validate the table without saving anything."
-    )
+    dry_run = forms.BooleanField(required=False, initial=True, widget=forms.HiddenInput)
 
 
 class WordsField(forms.JSONField):
@@ -118,14 +119,19 @@ class TableAdmin(TypedFieldsAdmin, WholeAdmin):
         if not (self.has_add_permission(request) and self.has_change_permission(request)):
             raise PermissionDenied
         form = ImportForm(request.POST, request.FILES) if request.method == "POST" else ImportForm()
+        shown: dict[str, Any] = {}
         if form.is_valid():
             try:
-                if response := self._import(request, form):
-                    return response
+                result = self._import(request, form)
             except InvalidInputError as error:
                 form.add_table_error(str(error))
+            else:
+                if isinstance(result, HttpResponse):
+                    return result
+                shown = result
         context = {
             **self.admin_site.each_context(request),
+            **shown,
             "form": form,
             "title": f"Import {self.model._meta.verbose_name_plural}",
             "columns": columns_of(self.csv_table),
@@ -140,18 +146,39 @@ class TableAdmin(TypedFieldsAdmin, WholeAdmin):
         values = table_values(self.csv_table, rows)
         return table_response(self.csv_table, list(columns_of(self.csv_table)), values, file_format)
 
-    def _import(self, request: HttpRequest, form: ImportForm) -> HttpResponse | None:
-        """Import, or start a job that does. Return the redirect; ``None`` after a dry run, to show the form again."""
+    def _import(self, request: HttpRequest, form: ImportForm) -> HttpResponse | dict[str, Any]:
+        """Import, or start a job that does, and return the redirect; or return what the preview shows."""
         table, (content, source), is_dry_run = self.csv_table, form.table_input, form.cleaned_data["dry_run"]
         assert isinstance(request.user, User)
-        if len(table_read(table, content, source).rows) > MAX_ROWS_IN_REQUEST:
+        row_count = len(table_read(table, content, source).rows)
+        if row_count > MAX_ROWS_IN_REQUEST and (form.cleaned_data["kept"] or not is_dry_run):
             job = import_start(
                 table=table, content=content, source=source, is_dry_run=is_dry_run, user=request.user
             )
             return redirect("job", job.id)
-        done = table_import(
-            table=table, text=content, source=source, actor=request.user, is_dry_run=is_dry_run
-        )
-        messages.success(request, f"{'Dry run' if is_dry_run else 'Imported'}: {done}.")
-        meta = self.model._meta
-        return None if is_dry_run else redirect(f"admin:{meta.app_label}_{meta.model_name}_changelist")
+        with transaction.atomic():
+            with journal(request.user) as recorder:
+                done = table_import(
+                    table=table,
+                    text=content,
+                    source=source,
+                    actor=request.user,
+                    is_dry_run=False,
+                    first=MAX_ROWS_IN_REQUEST,
+                )
+            digest = Applied(recorder.records).digest
+            is_saved = not is_dry_run and request.POST.get("_confirmed", digest) == digest
+            transaction.set_rollback(not is_saved)
+        if is_saved:
+            messages.success(request, f"Imported: {done}.")
+            meta = self.model._meta
+            return redirect(f"admin:{meta.app_label}_{meta.model_name}_changelist")
+        return {
+            "outcome": done,
+            "diffs": list(map(Differ(), recorder.records)),
+            "warnings": recorder.warnings,
+            "digest": digest,
+            "kept": form.keep(),
+            "is_outdated": not is_dry_run,
+            "unseen_count": max(0, row_count - MAX_ROWS_IN_REQUEST),
+        }

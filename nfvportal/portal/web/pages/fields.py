@@ -1,11 +1,14 @@
 """Form fields for rates, ports, MAC addresses and table files. Each accepts the forms that users type or save."""
 
+import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 from django import forms
+from django.core.cache import cache
 from django.db import models
+from django.utils.text import slugify
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.tables import MAX_TABLE_BYTES, TableContent, table_content
@@ -73,6 +76,9 @@ class MacField(forms.CharField):
             return parse_mac("", text) if text else text
 
 
+TABLE_KEPT_S = 3600
+
+
 class TableInput(NamedTuple):
     """A table for ``read_table``. ``source`` is its file name; empty for pasted text."""
 
@@ -91,7 +97,14 @@ class TableForm(forms.Form):
         widget=forms.Textarea(attrs={"rows": 5, "spellcheck": "false"}),
         help_text="CSV text, or cells copied from a spreadsheet, with the header row.",
     )
+    kept = forms.CharField(required=False, widget=forms.HiddenInput)
     table_input: TableInput
+
+    def keep(self) -> str:
+        """Store the table for its confirmation, as a browser cannot send a file again; return the value of ``kept``."""
+        key = secrets.token_hex()
+        cache.set(f"table:{key}", tuple(self.table_input), TABLE_KEPT_S)
+        return key
 
     def clean_file(self) -> TableInput | None:
         """Return the decoded upload."""
@@ -103,7 +116,12 @@ class TableForm(forms.Form):
 
     def clean(self) -> dict[str, Any]:
         """Require exactly one of file and text."""
-        if not self.errors:
+        if key := self.cleaned_data.get("kept"):
+            if kept := cache.get(f"table:{slugify(key)}"):
+                self.table_input = TableInput(*kept)
+            else:
+                self.add_error("file", "The preview has expired. Choose the file or paste the table again.")
+        elif not self.errors:
             upload, text = self.cleaned_data["file"], self.cleaned_data["table"]
             if bool(upload) == bool(text.strip()):
                 self.add_error("file", f"Choose a file or paste a table{', not both' if upload else ''}.")
