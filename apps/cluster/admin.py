@@ -4,7 +4,7 @@ from typing import Any
 
 from django.contrib import admin
 from django.db.models import QuerySet
-from django.http import HttpRequest
+from django.http import HttpRequest, HttpResponseRedirect
 
 from apps.cluster.forms import ClusterForm
 from apps.cluster.models import Cluster, ClusterMember
@@ -33,6 +33,15 @@ class ClusterAdmin(MovedAdmin):
     formfield_overrides = AS_WORDS
     list_display = ("name", "kind", "endpoints", "leader", "read_at")
     search_fields = ("name",)
+
+    def changeform_view(
+        self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
+    ) -> Any:
+        """A cluster that the portal has deployed is changed on its own page."""
+        row = self.get_object(request, object_id) if object_id and request.method == "GET" else None
+        if row is not None and hasattr(row, "deployment"):
+            return HttpResponseRedirect(f"/cluster/{row.pk}/")
+        return super().changeform_view(request, object_id, *args, **kwargs)
 
     def save_model(self, request: HttpRequest, obj: Cluster, form: Any, change: bool) -> None:
         """Save with an audit entry."""

@@ -74,7 +74,7 @@ function boxOf(alarm, holder) {
   const box = make("div", { class: "alarm", "data-alarm": alarm.id, "data-severity": alarm.severity },
     stateChip(alarm.severity),
     make("div", { class: "alarm-text" }, make("strong"), make("div", { class: "alarm-words" }), make("div", { class: "alarm-facts small" }), historyOf()));
-  if (alarm.page && !alarm.page.startsWith(location.pathname)) {
+  if (alarm.page && holder.dataset.hasLinks !== "false" && !alarm.page.startsWith(location.pathname)) {
     box.append(make("a", { class: "button", href: alarm.page }, "Details", make("span", { class: "visually-hidden" }, ` of ${alarm.subject}`)));
   }
   if (holder.dataset.operator) {

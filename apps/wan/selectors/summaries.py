@@ -18,12 +18,13 @@ from apps.wan.events import AgentData, DrainData, LinkStateName, PairData, PairE
 from apps.wan.mapping import state_rank
 from apps.wan.models import LinkState, MapEpoch, SitePair, Standby, WanLink
 from apps.wan.selectors import FRESH, busier_bps, pair_snapshot, pairs_of
+from apps.wan.selectors.link_badges import is_pending
 from nfvportal.portal.inventory.models import Device
 
 PAIR_KEYS_OF_LIST: Final = ("links", "virtual_subnets", "map", "subflows", "failovers", "agents", "goodput")
 # Name -> description; each name begins with ``nfvportal_``.
 METRICS: Final = {
-    "site_up": "1 if at least one link of the site pair works",
+    "site_up": "1 if at least one link of the site pair works; absent until its gateways have enrolled",
     "link_up": "1 if both gateways receive probes over the link",
     "link_capacity_bytes_per_second": "Bandwidth configured in the inventory",
     "link_received_bytes_per_second": "Traffic received by the branch",
@@ -167,7 +168,7 @@ def list_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[st
 
 
 def wan_metrics() -> Iterator[Metric]:
-    """Return links and sites for Prometheus; what was not measured just now is left out. Three queries."""
+    """Return links and sites for Prometheus, without pending pairs and old measurements. Three queries."""
     labels = ("site", "pair", "link", "provider")
     families = {
         name: GaugeMetricFamily(f"nfvportal_{name}", text, labels=labels[: 2 if name == "site_up" else 4])
@@ -175,7 +176,10 @@ def wan_metrics() -> Iterator[Metric]:
     }
     pairs = SitePair.objects.all()
     links, fresh_after = _links_by_pair(pairs), timezone.now() - FRESH
-    for pk, site, pair in pairs.values_list("pk", "gateway_a__site__name", "name"):
+    fields = ("pk", "gateway_a__site__name", "name", "gateway_a__status", "gateway_b__status")
+    for pk, site, pair, *statuses in pairs.values_list(*fields):
+        if all(is_pending(link.state, *statuses) for link in links[pk]):
+            continue
         families["site_up"].add_metric((site, pair), any(link.state in WORKING for link in links[pk]))
         for link in links[pk]:
             for name, value in _link_metrics(link, fresh_after).items():

@@ -5,8 +5,9 @@ Django's groups hold who has which role. Who is limited to some sites is refused
 """
 
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from typing import Concatenate, ParamSpec, TypeVar
+from urllib.parse import urlsplit
 
 from django.apps import apps
 from django.contrib.auth.decorators import login_required
@@ -15,6 +16,7 @@ from django.core.exceptions import PermissionDenied
 from django.db.models import Model, Q, QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
+from django.urls import Resolver404, resolve
 
 from nfvportal.plugins import UserRole
 
@@ -102,6 +104,16 @@ def role_required(
                 raise PermissionDenied(f"this requires the role {minimum.value}")
             return view(request, *args, **kwargs)
 
+        guarded.__dict__["admits"] = partial(has_role, minimum=minimum, by_site=by_site)
         return guarded  # type: ignore[return-value]  # login_required forgets the parameters
 
     return decorate
+
+
+def may_open(url: str, user: AnyUser) -> bool:
+    """Whether the ``role_required`` of a page admits a user."""
+    try:
+        view = resolve(urlsplit(url).path).func
+    except Resolver404:
+        return False
+    return not hasattr(view, "admits") or bool(view.admits(user))

@@ -4,6 +4,7 @@ from typing import Any
 from urllib.parse import quote
 
 from django.contrib import admin
+from django.contrib.auth.models import User
 from django.db.models import Model
 from django.http import HttpRequest, HttpResponseRedirect
 
@@ -12,6 +13,11 @@ from nfvportal.portal.accounts.guarded_admin import GuardedAdmin
 
 class ReadOnlyAdmin(admin.ModelAdmin[Any]):
     """An admin page to look at, for superusers too."""
+
+    def get_fields(self, request: HttpRequest, obj: Model | None = None) -> list[Any]:
+        """Name users without a link, because only a superuser may open their pages."""
+        users = [each.name for each in self.model._meta.fields if each.related_model is User]
+        return [f"{name}__username" if name in users else name for name in super().get_fields(request, obj)]
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         """The portal makes its rows."""

@@ -43,7 +43,7 @@ def index(request: HttpRequest) -> HttpResponse:
 @role_required(Role.VIEWER, by_site=True)
 def sites(request: HttpRequest) -> HttpResponse:
     """List the sites, worst first."""
-    alarms = open_alarms(request.user).only("kind", "words", "site_id", "device_id")
+    alarms = open_alarms(request.user).only("kind", "words", "lasts", "site_id", "device_id")
     rows = site_statuses(within_sites(Site.objects.all(), request.user, "pk"), alarms)
     tags = Choice(
         "Tag", "tag", "tags", {tag: tag for tag in sorted({tag for row in rows for tag in row.tags})}

@@ -77,7 +77,7 @@ def test_an_alarm_is_seen_taken_and_closed(
     watched.open("/alarms/")
     expect(admin_page.locator("#live-status .state")).to_have_text("live")
     portal.manage("shell", "--command", REPORT)
-    boxes = admin_page.locator(".alarm")
+    boxes = admin_page.locator(".problem")
     worst = boxes.filter(has_text="b1-hq")
     expect(worst).to_contain_text("not acknowledged")
     others = boxes.filter(has_text="Ask the provider.")
@@ -106,3 +106,21 @@ def test_an_alarm_is_seen_taken_and_closed(
     expect(past.get_by_role("listitem")).to_have_count(3)
     box = admin_page.get_by_role("region", name="List of alarms")
     assert box.evaluate("box => box.scrollWidth <= box.clientWidth"), "cut off on a narrow page"
+
+
+def test_a_page_that_gets_no_update_says_so(admin_page: Page, watched: WatchedPage) -> None:
+    admin_page.clock.install()
+    watched.open("/sites/")
+    status = admin_page.locator("#live-status")
+    expect(status).to_contain_text("live")
+    held: list[Route] = []
+    admin_page.route("**/sites/", lambda route: held.append(route))
+    admin_page.evaluate("import('/static/js/fetched_page.js').then((page) => page.ask())")
+    admin_page.clock.run_for(1000)
+    admin_page.clock.set_system_time(admin_page.evaluate("Date.now()") / 1000 + 21)
+    expect(status).to_contain_text("slow to update this page")
+    expect(admin_page.locator("body")).to_have_attribute("data-fresh", "stale")
+    admin_page.unroute("**/sites/")
+    for route in held:
+        route.continue_()
+    expect(status).not_to_contain_text("stale")

@@ -1,12 +1,15 @@
 """From an entered cluster to the sentence on its page, with a real etcd."""
 
+from datetime import timedelta
+
 import pytest
 from django.test import Client
+from django.utils import timezone
 
 from apps.cluster.mapping import access_of
 from apps.cluster.models import Cluster, ClusterMember
 from apps.cluster.selectors import cluster_line, cluster_list
-from apps.cluster.services.readings import clusters_read
+from apps.cluster.services.readings import _leader_note, clusters_read
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.audit.models import AuditEntry
 from tests.support.etcd import Authority, etcd_run, free_port
@@ -165,3 +168,16 @@ def test_removed_cluster_takes_members_along() -> None:
     ClusterMember.objects.create(cluster=row, member_id="1", name="a")
     assert session_client("admin").delete(f"{URL}{row.pk}/", headers={"If-Match": "*"}).status_code == 204
     assert not ClusterMember.objects.exists()
+
+
+def test_a_leader_leads_since_it_was_first_seen_in_its_term(db):
+    row, start = Cluster.objects.create(name="c", endpoints=["http://127.0.0.1:9"]), timezone.now()
+
+    def since_after(minutes, leader, term):
+        _leader_note(
+            row, [ClusterMember(name="a", leader=leader, term=term)], start + timedelta(minutes=minutes)
+        )
+        return round((row.leader_since - start).total_seconds() / 60)
+
+    readings = [("a", 4), ("", None), ("a", 4), ("a", 5)]
+    assert [since_after(at, *each) for at, each in enumerate(readings)] == [0, 1, 0, 3]

@@ -1,10 +1,13 @@
 """The branch table of *Add a site*, pasted or uploaded as users save it."""
 
 import html
+import re
 
 import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 
+from apps.wan.overview import tile
+from apps.wan.selectors.summaries import wan_metrics
 from nfvportal.portal.inventory.models import Link, Site
 from tests.support.people import session_client
 from tests.support.table_cases import CASES, two_sites
@@ -46,3 +49,36 @@ def test_the_single_branch_form_accepts_units_and_decimal_commas():
     fields = {"name": "bonn", "headquarters": "koeln-gw", "networks": "10.50.1.0/24 10.50.2.0/24"}
     _, added = add(**fields, remote_networks="10.200.0.0/24", internet_links="a 7,5, b 1 Gbit/s,4g 20")
     assert [rate_bps for rate_bps, _ in added] == [20_000_000, 7_500_000, 10**9]
+
+
+def table(*networks):
+    rows = [
+        f"b{at},koeln-gw,{each},10.200.0.0/24,interface=eth1;capacity_bps=50M;over=wan0"
+        for at, each in enumerate(networks)
+    ]
+    return "\n".join([",".join(HEADER), *rows])
+
+
+def test_a_file_is_previewed_and_then_added_and_is_pending_on_every_page():
+    two_sites()
+    client, file = session_client("admin"), SimpleUploadedFile("b.csv", table("10.50.1.0/24").encode())
+    before = {sample.labels["pair"] for family in wan_metrics() for sample in family.samples}
+    assert 'name="dry_run" value="on"' in client.get("/wan/sites/add/").text
+    preview = client.post("/wan/sites/add/", {"table": "", "file": file, "dry_run": "on"})
+    assert "<td>tunnel from wan0 to eth1, 50 Mbit/s</td>" in preview.text
+    assert Site.objects.count() == 2
+    client.post("/wan/sites/add/", {"kept": preview.context["table_preview"]["kept"]})
+
+    pairs, site = client.get("/wan/").text, client.get(Site.objects.get(name="b0").get_absolute_url()).text
+    for page in (pairs, site):
+        assert ">pending<" in page
+        assert 'href="/devices/enrolment/">Get the enrolment command' in page
+        assert not re.search(">(degraded|no failover)</span>", page)
+    assert (tile().state, tile().status) == ("unknown", "1 site pair pending")
+    assert {sample.labels["pair"] for family in wan_metrics() for sample in family.samples} == before
+
+
+def test_a_conflict_names_its_line_and_column():
+    page, _ = add(table=table("10.50.1.0/24", "10.50.1.0/25"), dry_run="on")
+    assert "line 3 branch b1: networks: 10.50.1.0/25 overlaps" in page
+    assert "virtual_subnets" not in page

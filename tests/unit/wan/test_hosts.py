@@ -1,7 +1,8 @@
 """Hosts and the firewall log in the portal: search, pages, exports, permissions and retention."""
 
 import time
-from datetime import timedelta
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
 
 import pytest
 from django.contrib.auth.models import User
@@ -11,7 +12,7 @@ from apps.wan.agent.telemetry.firewall import BURST_COUNT, PER_SOURCE_COUNT, Fir
 from apps.wan.engine.zones import rule_key
 from apps.wan.models import TunnelEnd, WanLink
 from apps.wan.models.history import DeniedConnection, LanHost
-from apps.wan.models.lan import LanSettings, ZonePolicy
+from apps.wan.models.lan import LanSettings, UsageHour, ZonePolicy
 from apps.wan.tasks import prune_hosts
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.events.models import Event
@@ -184,3 +185,27 @@ def test_the_log_is_rate_limited_and_a_scan_hides_no_other_host():
         sent += recorder.take_denied(60 * minute)
         assert len(sent) <= min(BURST_COUNT + 4 * minute, (PER_SOURCE_COUNT + 1) * (minute + 1))
     assert sum(row["hit_count"] for row in sent if row["source"] == "10.11.1.8") >= 2 * 55
+
+
+def test_a_blocked_host_that_keeps_sending_is_seen_now(admin, host):
+    def age_s():
+        seen = admin.get(f"/api/v1/wan/lan-hosts/{host.pk}/").json()["last_seen_at"]
+        return (timezone.now() - datetime.fromisoformat(seen)).total_seconds()
+
+    LanHost.objects.update(seen_at=timezone.now() - timedelta(minutes=17))
+    assert age_s() < 60
+    samples(interval_s=5, hosts=[], destinations=[])  # its packets no longer pass
+    assert age_s() < 60
+    LanHost.objects.update(seen_at=timezone.now() - timedelta(minutes=17))
+    samples(first_at_s=time.time(), **DENIAL)
+    assert age_s() < 60
+
+
+@pytest.mark.parametrize(
+    ("cookie", "zone"), [("Pacific/Kiritimati",) * 2, ("../etc", "UTC"), ("Asia", "UTC")]
+)
+def test_usage_is_in_the_readers_zone(admin, host, cookie, zone):
+    admin.cookies["time_zone"] = cookie
+    page = admin.get(host.get_absolute_url()).text
+    assert f"Day ({zone})" in page
+    assert f"{UsageHour.objects.get().hour.astimezone(ZoneInfo(zone)):%H:%M}, 3.0 MB" in page

@@ -164,3 +164,22 @@ def test_programs_add_branches_too(admin: Client, branch: dict[str, str]) -> Non
 def test_a_code_to_join_with_is_never_taken_for_an_option_of_a_command() -> None:
     gateway, _ = site_add(name="lyon", actor="ada")
     assert all(enrolment_open(device=gateway, actor="ada").isalnum() for _ in range(20))
+
+
+def test_a_branch_is_no_headquarters_and_the_endpoints_follow_the_choice(admin, branch):
+    join(add(admin, **branch)[1], wan0="192.0.2.2/24")
+    join(
+        admin.post(f"{ADD}?headquarters", {"name": "dc"}).text.partition("/join/")[2].split()[0],
+        up="203.0.113.1/24",
+    )
+    form = admin.post(ADD, {"headquarters": "dc-gw", "name": "typed", "_refresh": ""}).context["form"]
+    assert [name for name, _ in form.fields["headquarters"].choices] == ["hq-gw", "dc-gw"]
+    assert [name for name, _ in form.fields["internet_end"].choices] == ["up"]
+    assert (form["name"].value(), form.errors) == ("typed", {})
+
+
+def test_a_port_is_one_uplink(admin, branch):
+    assert "eth1 is listed twice" in add(admin, **branch, internet_links="eth1 50, eth1 20")[0]
+    add(admin, **branch, internet_links="eth1 50", internet_end="wan0")
+    other = {"interface": "eth1", "capacity_bps": "5", "endpoint": Interface.objects.get(name="wan1").pk}
+    assert "eth1 is an uplink already" in admin.post("/wan/gateways/lyon-gw/uplinks/add/", other).text

@@ -11,7 +11,7 @@ from apps.wan.models import LinkLatest, LinkState, WanLink
 from apps.wan.services.minutes import minutes_roll_up
 from apps.wan.services.samples import LINK_COLUMNS, samples_copy
 from nfvportal.portal.accounts.models import SiteLimit
-from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.demo import failover_make, pairs_make
 from tests.support.web import user_make
 
@@ -44,6 +44,7 @@ def test_tile_is_idle_without_site_pairs():
 )
 def test_tile_shows_the_worst_state(state, links, expected):
     pairs_make(2)
+    Device.objects.update(status="online")
     report(state, *links)
     tile = overview.tile()
     assert (tile.state, tile.status) == expected

@@ -6,11 +6,13 @@ from typing import Any
 from django import template
 from django.utils.safestring import SafeString
 
+from nfvportal.portal.accounts.access import may_open
 from nfvportal.portal.overview.navigation.breadcrumbs import Crumb, place_of
 from nfvportal.portal.overview.navigation.menu import menu_of
 from nfvportal.portal.web.pages.form_layout import PageForm
 
 register = template.Library()
+register.filter(may_open)
 
 
 @register.simple_block_tag

@@ -8,6 +8,7 @@ from django.test import Client
 from django.utils import timezone
 
 from nfvportal.portal.accounts.models import SiteLimit
+from nfvportal.portal.alarms.models import Incident
 from nfvportal.portal.inventory.models import Site
 from tests.support.alarms import alarm_make
 from tests.support.people import session_client
@@ -31,7 +32,27 @@ def test_alarms_are_filtered_sorted_and_restricted_to_the_users_sites() -> None:
     assert keys(client, "find=ann") == ["link:2"]
     page = client.get("/alarms/").content.decode()
     assert "2 min 05 s" in page
-    assert page.count("/acknowledge/") == 1
+    assert page.count("/acknowledge/") == 2, "under Open, and in the list"
     assert "/acknowledge/" not in session_client("viewer").get("/alarms/").content.decode()
     SiteLimit.objects.create(user=User.objects.get(username="otto"), site=site)
     assert keys(client, "") == ["link:1"]
+
+
+def test_the_alarms_of_an_incident_are_one_entry_with_one_button():
+    site = Site.objects.create(name="ulm")
+    incident = Incident.objects.create(opened_at=timezone.now(), active_at=timezone.now())
+    for number in (1, 2):
+        alarm_make(f"link:{number}", site_id=site.pk, incident=incident)
+    client = session_client("operator")
+    assert [each.count for each in client.get("/alarms/").context["problems"]] == [2]
+    SiteLimit.objects.create(user=User.objects.get(), site=site)
+    assert [each.count for each in client.get("/alarms/").context["problems"]] == [1, 1]
+
+
+def test_a_sites_header_names_the_link_that_is_still_down():
+    site = Site.objects.create(name="ulm")
+    alarm_make("link:1", site_id=site.pk, words="fiber is down.")
+    alarm_make("link:2", site_id=site.pk, words="dsl was down.", lasts=False)
+    client = session_client("viewer")
+    assert client.get(site.get_absolute_url()).context["status"].detail == "fiber is down."
+    assert client.get("/").context["sites"][0].detail == "fiber is down."

@@ -1,7 +1,10 @@
 """Edits, reverts and rights, for an object of each section."""
 
+import html
 import json
+import re
 from functools import reduce
+from itertools import permutations
 
 import pytest
 from django.contrib.auth.models import User
@@ -10,12 +13,14 @@ from django.urls import resolve
 from apps.wan.models.lan import LanNetwork
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.config.changes.edits import edits_apply, row_by_key
+from nfvportal.portal.config.changes.fields import label_of
+from nfvportal.portal.config.changes.forms import ChangeForm
 from nfvportal.portal.config.engine import sections_for
 from nfvportal.portal.config.entries import key_of, stored_data
 from nfvportal.portal.config.masks import snapshot
 from nfvportal.portal.config.models import ChangeRecord, ChangeSet
 from nfvportal.portal.config.outcome import ConfigError
-from nfvportal.portal.config.section import Edit, object_url, section_named
+from nfvportal.portal.config.section import Edit, SystemActor, object_url, section_named
 from nfvportal.portal.config.services import config_export
 from nfvportal.portal.inventory.seeds import seed_demo
 from tests.support.configuration import apply, exported
@@ -124,6 +129,23 @@ def stale_save_loses_nothing(client, section, row, name, ours, theirs):
         assert "Someone else has changed" in conflicting.send(**{name: theirs}).errors
 
 
+def stores_what_it_previews(client, before, section, key, name, ours, _):
+    row = row_by_key(section, key.split()) if key else section.rows().order_by("pk").first()
+    was = exported(section.name)
+    page = FormPage(client, object_url(section.name, row.pk)).send(**{name: ours})
+    assert config_export() == before
+    assert re.findall("<dt>([^<]*)</dt><dd><(?:del|ins)", html.unescape(page.page)) == [
+        label_of(section, name)
+    ]
+    assert page.confirm().status == 302, page.errors or page.text
+    after = config_export()
+    assert [each for each in before | after if before.get(each) != after.get(each)] == [section.name]
+    (old,), (new,) = (
+        [each for each in a if each not in b] for a, b in permutations((was, exported(section.name)))
+    )
+    assert [each for each in old | new if old.get(each) != new.get(each)] == [name]
+
+
 def walk(client, before, section, key, name, ours, theirs):
     newest = ChangeSet.objects.first()
     row = row_by_key(section, key.split()) if key else section.rows().order_by("pk").first()
@@ -166,6 +188,24 @@ def test_each_change_deletion_and_creation_is_reverted(db, tmp_path, subtests):
     for section in sections_for(user):
         with subtests.test(section.name), filled.discarded():
             walk(client, before, section, *CASES[section.name])
+
+
+@pytest.mark.slow
+def test_each_form_stores_what_its_preview_shows(db, tmp_path, subtests, monkeypatch):
+    client = session_client("admin", is_superuser=True)
+    fill(tmp_path, user := User.objects.get())
+    monkeypatch.setattr(ChangeForm, "always_previews", True)
+    before = config_export()
+    for section in sections_for(user):
+        if not section.editor:
+            with subtests.test(section.name), filled.discarded():
+                stores_what_it_previews(client, before, section, *CASES[section.name])
+
+
+@pytest.mark.slow
+def test_no_label_is_an_internal_name(db):
+    labels = [label_of(section, name) for section in sections_for(SystemActor("")) for name in section.fields]
+    assert [each for each in labels if re.search(r"_|\b(pps|bps|Slo|Lan|Wan|Url|Is|Has)\b", each)] == []
 
 
 @pytest.mark.parametrize("name", [name for name in registry().config_sections if name != "users"])

@@ -237,12 +237,18 @@ def test_admin_page_tells_the_faults(content: bytes, words: str) -> None:
     assert Device.objects.count() == 1
 
 
-def test_admin_page_imports_with_or_without_a_rehearsal() -> None:
-    content = f"\ufeff{HEADER}\nnew,hq,host,,\n".encode()
-    assert "Dry run: 1 created" in _upload(content, dry_run="on").content.decode()
+def test_admin_page_imports_what_its_preview_showed() -> None:
+    client, url = session_client("admin", is_staff=True), "/admin/inventory/device/import/"
+    file = SimpleUploadedFile("d.csv", f"\ufeff{HEADER}\nnew,hq,host,,ours\n".encode())
+    preview = client.post(url, {"file": file, "dry_run": "on"})
+    assert "Preview: 1 created" in preview.text
+    assert "<td>Note</td><td></td><td>ours</td>" in preview.text
     assert Device.objects.count() == 1
-    from django.contrib.auth.models import User
 
-    User.objects.all().delete()
-    assert _upload(content).status_code == 302
-    assert Device.objects.count() == 2
+    Device.objects.create(name="new", site=Device.objects.get().site, kind="host", note="theirs")
+    again = client.post(url, {"kept": preview.context["kept"], "_confirmed": preview.context["digest"]})
+    assert "differ from those that you confirmed" in again.text
+    assert Device.objects.get(name="new").note == "theirs"
+    client.post(url, {"kept": again.context["kept"], "_confirmed": again.context["digest"]})
+    assert Device.objects.get(name="new").note == "ours"
+    assert "The preview has expired" in client.post(url, {"kept": "gone"}).text
