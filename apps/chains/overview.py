@@ -15,9 +15,8 @@ from apps.chains.events import ChainRow
 from apps.chains.models import Chain, Deployment, LatencySample, NfType
 from apps.chains.selectors import chain_list, chain_rows
 from apps.chains.selectors.devices import devices_with_role
+from apps.chains.selectors.status import Verdict, chain_statuses, status_cell
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
-from apps.chains.views.parts import Verdict
-from apps.chains.views.verdict import chain_statuses, status_cell
 from nfvportal.plugins.overview import Cell, Chart, Metric, SearchHit, SiteSection, State, Tile
 from nfvportal.portal.accounts.access import AnyUser, Role, has_role
 from nfvportal.portal.inventory.models import DeviceStatus, Site

@@ -28,7 +28,7 @@ class _Inputs(HTMLParser):
 
     def handle_data(self, text):
         if self._name and self.lasttag == "textarea":
-            self.values[self._name][-1] = text.removeprefix("\n").replace("\n", "\r\n")
+            self.values[self._name][-1] = re.sub("\r?\n", "\r\n", text.removeprefix("\n"))
 
     def handle_endtag(self, tag):
         if tag in ("select", "textarea"):

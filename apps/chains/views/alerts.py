@@ -11,10 +11,10 @@ from apps.chains.events import AlertData
 from apps.chains.models import Chain
 from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.selectors.alerts import alert_data, alert_list
+from apps.chains.selectors.words import lines_html
 from apps.chains.services.analysis import types_of
 from apps.chains.views.graphs import Json
 from apps.chains.views.parts import plain_table
-from apps.chains.views.words import lines_html
 from nfvportal.plugins import Cell
 from nfvportal.portal.accounts.access import Role, has_role
 from nfvportal.portal.web.pages.tables import Badge, time_html

@@ -13,10 +13,18 @@ from apps.chains.formats.plan_json import WRITABLE_NAMES, profile_to_json
 from apps.chains.models import NfType
 from apps.chains.selectors import nf_type_data, nf_type_list
 from apps.chains.selectors.nf_reports import installed_types
+from apps.chains.selectors.words import (
+    FIELDS,
+    FLAGS,
+    STATES,
+    action_html,
+    fields_text,
+    latency_text,
+    lines_html,
+)
 from apps.chains.services.nf_types import SERVICE_DEFAULT
 from apps.chains.views.graphs import Json
 from apps.chains.views.installed import load_errors_table, sources_of, status_of
-from apps.chains.views.words import FIELDS, FLAGS, STATES, action_html, fields_text, latency_text, lines_html
 from nfvportal.plugins import Cell
 from nfvportal.portal.accounts.access import Role, has_role, role_required
 from nfvportal.portal.web.pages.listing import Choice, Column, listing_of

@@ -13,9 +13,9 @@ from apps.chains.events import HopData
 from apps.chains.models import Chain, Deployment, LatencySample
 from apps.chains.selectors import FRESH, hop_list
 from apps.chains.selectors.live import chain_now
+from apps.chains.selectors.words import latency_text, nf_name
 from apps.chains.views.graphs import Json
 from apps.chains.views.parts import plain_table
-from apps.chains.views.words import latency_text, nf_name
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.pages.tables import Table, time_html
 from nfvportal.portal.web.pages.units import count_text

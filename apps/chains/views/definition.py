@@ -11,12 +11,12 @@ from apps.chains.formats.definition import Definition, definition_parse
 from apps.chains.mapping import definition_shown
 from apps.chains.models import DRIFT, Chain
 from apps.chains.selectors import plan_data, plan_list
+from apps.chains.selectors.words import bytes_text, packet_rate_text, target_text
 from apps.chains.services.analysis import pairs_analyse
 from apps.chains.services.plans import plan_what_if
 from apps.chains.views.pairs import pairs_context
 from apps.chains.views.parts import plain_table
 from apps.chains.views.proposal import proposal_context
-from apps.chains.views.words import bytes_text, packet_rate_text, target_text
 from nfvportal.portal.jobs.models import Job, JobState
 from nfvportal.portal.web.pages.units import count_text
 

@@ -8,8 +8,8 @@ from django.utils.html import format_html
 
 from apps.chains.models import Chain, Plan
 from apps.chains.selectors import deployment_shown, plan_list, revision_list
+from apps.chains.selectors.words import action_html, change_text, predicted_text, when_and_who
 from apps.chains.views.parts import plain_table
-from apps.chains.views.words import action_html, change_text, predicted_text, when_and_who
 from nfvportal.plugins import Cell
 from nfvportal.portal.accounts.access import Role, has_role
 from nfvportal.portal.web.pages.listing import Column, listing_of

@@ -10,10 +10,15 @@ from django.shortcuts import render
 from apps.chains.events import ChainRow
 from apps.chains.selectors import chain_list, chain_rows
 from apps.chains.selectors.live import chains_now
+from apps.chains.selectors.status import Verdict, statuses_of
+from apps.chains.selectors.words import (
+    STATUS_BADGES,
+    latency_text,
+    packet_rate_text,
+    target_text,
+    when_and_who,
+)
 from apps.chains.views.devices import setup_state
-from apps.chains.views.parts import Verdict
-from apps.chains.views.verdict import statuses_of
-from apps.chains.views.words import STATUS_BADGES, latency_text, packet_rate_text, target_text, when_and_who
 from nfvportal.plugins import Cell
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.alarms.models import Alarm

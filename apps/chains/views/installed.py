@@ -7,9 +7,9 @@ from django.utils.html import format_html
 
 from apps.chains.models import NfType
 from apps.chains.selectors import can_run
+from apps.chains.selectors.words import lines_html
 from apps.chains.views.graphs import Json
 from apps.chains.views.parts import plain_table
-from apps.chains.views.words import lines_html
 from nfvportal.plugins import Cell
 from nfvportal.portal.web.pages.tables import Badge, Table, cell_html
 

@@ -5,8 +5,8 @@ from typing import Any, Final, NamedTuple
 
 from django.utils.html import format_html
 
+from apps.chains.selectors.words import fields_text
 from apps.chains.views.graphs import Json
-from apps.chains.views.words import fields_text
 from nfvportal.portal.web.pages.listing import Column
 from nfvportal.portal.web.pages.tables import Table
 

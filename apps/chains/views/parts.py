@@ -1,26 +1,15 @@
 """What the pages' parts share."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final
 
 from django.http import Http404, HttpRequest
 
 from nfvportal.portal.web.pages.listing import Column
-from nfvportal.portal.web.pages.tables import Badge, Table
+from nfvportal.portal.web.pages.tables import Table
 
 _ID_DIGITS_MAX: Final = 18
-
-
-@dataclass(frozen=True, slots=True)
-class Verdict:
-    """The line that a page starts with; ``chains/parts/verdict.html`` shows it."""
-
-    state: str
-    badge: Badge
-    text: str
-    total: str = ""
 
 
 def requested_id(request: HttpRequest, name: str) -> int:

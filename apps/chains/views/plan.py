@@ -8,12 +8,13 @@ from django.utils.html import format_html
 
 from apps.chains.models import Plan
 from apps.chains.selectors import plan_data, plan_list
+from apps.chains.selectors.status import Verdict
+from apps.chains.selectors.words import predicted_text
 from apps.chains.views.comparison import comparison_context
 from apps.chains.views.graphs import Json, graph_html
 from apps.chains.views.pairs import pairs_context
-from apps.chains.views.parts import Verdict, plain_table, requested_id
+from apps.chains.views.parts import plain_table, requested_id
 from apps.chains.views.proposal import best_of, proposal_context
-from apps.chains.views.words import predicted_text
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.web.pages.tables import Badge, Table, cell_html, time_html
 from nfvportal.portal.web.pages.units import rate_text

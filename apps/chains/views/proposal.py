@@ -3,10 +3,7 @@
 from collections.abc import Callable
 from typing import Any, Final
 
-from apps.chains.views.graphs import Json, graph_html, leaves_of
-from apps.chains.views.pairs import reasons_table
-from apps.chains.views.parts import plain_table
-from apps.chains.views.words import (
+from apps.chains.selectors.words import (
     bytes_text,
     change_text,
     latency_text,
@@ -14,6 +11,9 @@ from apps.chains.views.words import (
     predicted_text,
     target_badge,
 )
+from apps.chains.views.graphs import Json, graph_html, leaves_of
+from apps.chains.views.pairs import reasons_table
+from apps.chains.views.parts import plain_table
 from nfvportal.portal.web.pages.tables import Table
 from nfvportal.portal.web.pages.units import count_text, percent_text
 

@@ -10,8 +10,8 @@ from django.shortcuts import redirect, render
 
 from apps.chains.forms import RolloutForm
 from apps.chains.selectors import chain_get, chain_list, chain_rows
+from apps.chains.selectors.status import chain_statuses
 from apps.chains.services.rollouts import rollout_begin, rollout_changes
-from apps.chains.views.verdict import chain_statuses
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.config.changes.diffs import MAX_SHOWN

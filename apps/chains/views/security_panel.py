@@ -22,6 +22,7 @@ from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import chains_for, last_failure, missing_preparation
 from apps.chains.selectors.rule_sets import empty_rule_sets
 from apps.chains.selectors.stacking import live_rules
+from apps.chains.selectors.status import Verdict, chain_statuses, status_cell
 from apps.chains.services.deployment_requests import (
     are_devices_connected,
     chains_with_state,
@@ -31,9 +32,7 @@ from apps.chains.services.insertion import own_chains_at, rule_at
 from apps.chains.services.unblocking import filters_at
 from apps.chains.specs import CLASSIFIER_ROLE, attachment_of
 from apps.chains.views.function_tasks import GUIDED
-from apps.chains.views.parts import Verdict
 from apps.chains.views.security_tasks import GATEWAY_ROLE
-from apps.chains.views.verdict import chain_statuses, status_cell
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.accounts.access import Role, has_role
 from nfvportal.portal.inventory.held import held_devices

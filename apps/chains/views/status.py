@@ -9,10 +9,7 @@ from django.shortcuts import render
 from apps.chains.models import Chain, Plan
 from apps.chains.selectors import deployment_shown, steering_list
 from apps.chains.selectors.live import ChainNow, chain_now, median_latency_us, recent_trace
-from apps.chains.services.baselines import baseline_pair
-from apps.chains.views.graphs import Json, graph_html
-from apps.chains.views.parts import plain_table
-from apps.chains.views.words import (
+from apps.chains.selectors.words import (
     STATUS_BADGES,
     change_text,
     latency_text,
@@ -20,6 +17,9 @@ from apps.chains.views.words import (
     predicted_text,
     target_badge,
 )
+from apps.chains.services.baselines import baseline_pair
+from apps.chains.views.graphs import Json, graph_html
+from apps.chains.views.parts import plain_table
 from nfvportal.plugins import Cell
 from nfvportal.portal.web.pages.tables import Badge, Table, time_html
 from nfvportal.portal.web.pages.units import count_text

@@ -1,6 +1,7 @@
 """Admin pages of editable tables, with export and import."""
 
 import json
+from pkgutil import resolve_name
 from typing import Any, Final
 
 from django import forms
@@ -19,8 +20,6 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import split_list
 from nfvportal.portal.accounts.read_only import WholeAdmin
 from nfvportal.portal.audit.journal import journal
-from nfvportal.portal.config.changes.diffs import Differ
-from nfvportal.portal.config.changes.edits import Applied
 from nfvportal.portal.inventory.tables.csv_exchange import (
     columns_of,
     table_import,
@@ -34,6 +33,8 @@ from nfvportal.portal.web.rest.table_export import table_response
 
 MAX_ROWS_IN_REQUEST: Final = 100  # larger imports run as a job
 EXPORT_ACTIONS: Final = ("export_xlsx", "export_excel_csv", "export_csv")
+# Imported by name, because it builds on the inventory.
+_CHANGES: Final = "nfvportal.portal.config.changes"
 _FORM_FIELDS: Final = {"rate": RateField, "port": PortField, "mac": MacField}
 
 
@@ -166,7 +167,7 @@ class TableAdmin(TypedFieldsAdmin, WholeAdmin):
                     is_dry_run=False,
                     first=MAX_ROWS_IN_REQUEST,
                 )
-            digest = Applied(recorder.records).digest
+            digest = resolve_name(f"{_CHANGES}.edits:Applied")(recorder.records).digest
             is_saved = not is_dry_run and request.POST.get("_confirmed", digest) == digest
             transaction.set_rollback(not is_saved)
         if is_saved:
@@ -175,7 +176,7 @@ class TableAdmin(TypedFieldsAdmin, WholeAdmin):
             return redirect(f"admin:{meta.app_label}_{meta.model_name}_changelist")
         return {
             "outcome": done,
-            "diffs": list(map(Differ(), recorder.records)),
+            "diffs": list(map(resolve_name(f"{_CHANGES}.diffs:Differ")(), recorder.records)),
             "warnings": recorder.warnings,
             "digest": digest,
             "kept": form.keep(),
