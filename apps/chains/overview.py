@@ -15,7 +15,7 @@ from apps.chains.events import ChainRow
 from apps.chains.models import Chain, Deployment, LatencySample, NfType
 from apps.chains.selectors import chain_list, chain_rows
 from apps.chains.selectors.devices import devices_with_role
-from apps.chains.selectors.status import Verdict, chain_statuses, status_cell
+from apps.chains.selectors.verdicts import Verdict, chain_verdicts, status_cell
 from apps.chains.specs import CLASSIFIER_ROLE, SERVER_ROLE, attachment_of
 from nfvportal.plugins.overview import Cell, Chart, Metric, SearchHit, SiteSection, State, Tile
 from nfvportal.portal.accounts.access import AnyUser, Role, has_role
@@ -48,7 +48,7 @@ def tile() -> Tile:
         Metric("Packets/s", f"{sum(rates_pps):,.0f}" if rates_pps else "–"),
         Metric("Worst p99", _latency(max(p99s_us, default=None))),
     ]
-    return Tile(*_state(chain_statuses(chains)), metrics, _traffic_chart() if live else None)
+    return Tile(*_state(chain_verdicts(chains)), metrics, _traffic_chart() if live else None)
 
 
 def site_chains(site: Site, user: AnyUser) -> SiteSection:
@@ -59,7 +59,7 @@ def site_chains(site: Site, user: AnyUser) -> SiteSection:
         active = Deployment.objects.filter(is_active=True).values_list("chain_id", "device_ids")
         chains = list(chain_list().filter(pk__in=[pk for pk, ids in active if here & set(ids.values())]))
     rows = sorted(
-        zip(chain_rows(chains), chain_statuses(chains), strict=True), key=lambda each: each[1].state == "up"
+        zip(chain_rows(chains), chain_verdicts(chains), strict=True), key=lambda each: each[1].state == "up"
     )
     cells = [_site_row(*each) for each in rows[:SITE_ROWS_MAX]]
     columns = ["Chain", "Status", "Network functions", "p99 latency"]

@@ -1,121 +1,112 @@
-"""The status of a chain, which every page takes from here."""
+"""The state and measurements of many chains at once."""
 
+from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from typing import Final, cast
+from datetime import timedelta
+from itertools import pairwise
+from statistics import fmean, median
+from typing import Any
 
-from django.template.defaultfilters import pluralize
-from django.utils.html import format_html
-from django.utils.text import capfirst
+from django.db.models import Exists, OuterRef
+from django.utils import timezone
 
-from apps.chains.models import Chain, Deployment, LatencySample, Plan
-from apps.chains.selectors.live import ChainNow, chains_now
-from apps.chains.selectors.words import STATUS_BADGES, latency_text, target_text
-from nfvportal.plugins.overview import Cell, State
-from nfvportal.portal.alarms.kinds import KINDS
-from nfvportal.portal.web.pages.tables import Badge, time_html
+from apps.chains.engine.plane.compile import CLASSIFIER
+from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample
+from apps.chains.selectors.reservations import unsettled_chains
+from apps.chains.selectors.stacking import Stacking, live_rules, stackings
+from apps.chains.specs import CLASSIFIER_ROLE
+from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+from nfvportal.portal.inventory.standby import active_status
 
-# On a quiet network, a second may hold nothing but a few denied packets.
-_DROPS_MIN: Final = 10
-_NOT_LIVE: Final = {
-    "draft": "Not planned yet.",
-    "planned": "Planned, but not deployed.",
-    "removed": "Not deployed.",
-    "failed": "The last deployment failed.",
-    "pending": "Deployment queued.",
-    "applying": "Deployment in progress.",
-    "live": "Undeploying.",
-}
+_FAULTS = ("chains.packets_lost", "chains.not_attached")
 
 
-@dataclass(frozen=True, slots=True)
-class Verdict:
-    """The line that a page starts with; ``chains/parts/verdict.html`` shows it."""
+def chain_statuses(names: Sequence[str] | None, owner: str | None, window: timedelta) -> list[dict[str, Any]]:
+    """Return the entries of the query ``chains.status``. Six queries."""
+    rows = Chain.objects.select_related("managed").defer("definition")
+    rows = rows if names is None else rows.filter(name__in=names)
+    rows = rows.filter(managed__owner=owner) if owner else rows
+    chains = {
+        row.name: row
+        for row in rows.annotate(is_unsettled=Exists(unsettled_chains().filter(chain=OuterRef("pk"))))
+    }
+    name_of = {row.pk: name for name, row in chains.items()}
+    shown = Deployment.objects.filter(chain__in=name_of).order_by("chain_id", "-is_active", "-id")
+    deployments = {name_of[row.chain_id]: row for row in shown.distinct("chain_id")}
+    with_status = Device.objects.select_related("site").annotate(active_status=active_status(CLASSIFIER_ROLE))
+    devices = with_status.in_bulk({pk for row in deployments.values() for pk in row.device_ids.values()})
+    faults = dict(Alarm.objects.filter(kind__in=_FAULTS, lasts=True).values_list("subject", "words"))
+    classifier_ids = {
+        row.device_ids[CLASSIFIER] for name, row in deployments.items() if hasattr(chains[name], "managed")
+    }
+    stacked = stackings(live_rules(devices[pk] for pk in classifier_ids if pk in devices))
+    samples = defaultdict(list)
+    recent = LatencySample.objects.filter(chain__in=name_of, at__gte=timezone.now() - window)
+    for sample in recent.defer("bins").order_by("at"):
+        samples[name_of[sample.chain_id]].append(sample)
 
-    state: str
-    badge: Badge
-    text: str
-    total: str = ""
+    def entry(name: str) -> dict[str, Any]:
+        chain, deployment = chains.get(name), deployments.get(name)
+        state, error = _state(chain, chain.is_unsettled, deployment) if chain else ("absent", "")
+        ids = deployment.device_ids if deployment and deployment.is_installed else {}
+        used = {role: devices[pk] for role, pk in ids.items() if pk in devices}
+        offline = [
+            f"The agent of {one.name} is offline."
+            for one in used.values()
+            if one.active_status == DeviceStatus.OFFLINE
+        ]
+        classifier = used.pop(CLASSIFIER, None)
+        stacking = stacked.get(chain, Stacking()) if chain else Stacking()
+        return {
+            "chain": name,
+            "state": state,
+            "error": error,
+            "attachment": classifier.name if classifier else "",
+            "site": classifier.site.name if classifier else "",
+            "servers": sorted(server.name for server in used.values()),
+            "fault": faults.get(name, min(offline, default="")) if ids else "",
+            "runs_after": list(stacking.runs_after),
+            "bypasses": list(stacking.bypasses),
+            **_measurements(samples[name]),
+        }
 
-
-def chain_statuses(chains: Sequence[Chain]) -> list[Verdict]:
-    """Return the status of each chain of ``chain_list``."""
-    return statuses_of(chains_now(chains))
-
-
-def statuses_of(states: Sequence[ChainNow]) -> list[Verdict]:
-    """Return the statuses of chains whose states have been read."""
-    plans = Plan.objects.filter(chain__in=[now.chain for now in states if now.deployment is None])
-    planned = set(plans.order_by().values_list("chain_id", flat=True).distinct())
-    return [status_of(now, is_planned=bool(now.deployment) or now.chain.pk in planned) for now in states]
-
-
-def status_cell(status: Verdict) -> Cell:
-    """Return a status for the tables of a site."""
-    return Cell(status.badge.text or status.badge.state, state=cast(State, status.state))
-
-
-def status_of(now: ChainNow, *, is_planned: bool) -> Verdict:
-    """Return the status of one chain."""
-    deployment, sample = now.deployment, now.fresh
-    if deployment is None or not deployment.is_active:
-        return _not_live(deployment, is_planned=is_planned)
-    if now.alarms and (kind := KINDS[now.alarms[0].kind]).severity == "critical":
-        return Verdict("down", Badge("failed", kind.title.lower()), now.alarms[0].words)
-    plan = deployment.plan
-    servers = ", ".join(plan.content["servers"])
-    live = f"version {plan.chain_version}, plan {plan.pk}, deployment {deployment.epoch}"
-    where = f"{live}, on {servers}{_draining(plan)}"
-    if sample is None:
-        last = format_html("last measured at {}", time_html(now.samples[0].at)) if now.samples else ""
-        text = format_html("{}; {}.", capfirst(where), last or "nothing measured yet")
-        return Verdict("unknown", Badge("stale", "live, no data"), text)
-    verdict = _flow_fault(now.flow) or _measured(now, sample, deployment)
-    return replace(verdict, text=f"{verdict.text}; {where}.")
-
-
-def _not_live(deployment: Deployment | None, *, is_planned: bool) -> Verdict:
-    status = "planned" if is_planned else "draft"
-    if deployment and deployment.status in _NOT_LIVE:
-        status = deployment.status
-    badge = Badge("running", "removing") if status == "live" else STATUS_BADGES[status]
-    text = f"{_NOT_LIVE[status]} {deployment.error if deployment else ''}".strip()
-    return Verdict("down" if status == "failed" else "unknown", badge, text)
+    return [entry(name) for name in (chains if names is None else names)]
 
 
-def _draining(plan: Plan) -> str:
-    """Name the instances that a plan keeps only for their open connections."""
-    split = plan.content.get("split") or {"routes": []}
-    numbers = [str(route + 1) for route in range(len(split["routes"])) if route not in split["buckets"]]
-    if not numbers:
-        return ""
-    subject = f"instances {', '.join(numbers)} drain" if numbers[1:] else f"instance {numbers[0]} drains"
-    return f"; {subject} until open connections end"
+def _state(chain: Chain, is_unsettled: bool, deployment: Deployment | None) -> tuple[str, str]:
+    """Return a chain's state and error."""
+    if is_unsettled:
+        if chain.managed.plan_id is None:
+            return "removing", ""
+        return "failed" if chain.managed.error else "deploying", chain.managed.error
+    if deployment is not None and deployment.status == DeploymentStatus.FAILED:
+        return "failed", deployment.error
+    if deployment is None or not deployment.is_installed:
+        return "undeployed", ""
+    if deployment.status == DeploymentStatus.LIVE:
+        return "live" if deployment.is_active else "removing", ""
+    return "deploying", ""
 
 
-def _flow_fault(flow: dict[str, int]) -> Verdict | None:
-    if not flow:
-        return None
-    if flow["out"] <= 0 and flow["dropped"] >= _DROPS_MIN:
-        text = f"Network functions dropped all {flow['dropped']:,} packets in the last second"
-        return Verdict("degraded", Badge("degraded", "dropping all packets"), text)
-    if flow["out"] <= 0 < flow["in"] - flow["dropped"]:
-        late = f"; {flow['timed_out']:,} timed out" if flow["timed_out"] > 0 else ""
-        text = f"{flow['in']:,} packets entered in the last second and none left{late}"
-        return Verdict("down", Badge("failed", "no output"), text)
-    if flow["lost"] > 0:
-        text = f"{flow['lost']:,} frames were lost at the attachment point in the last second"
-        return Verdict("degraded", Badge("degraded", "packet loss"), f"{text} (MTU exceeded or overload)")
-    return None
+def _measurements(samples: Sequence[LatencySample]) -> dict[str, float | None]:
+    def growth(counter: str) -> int:
+        # Counters restart with each epoch, and with the agent.
+        return sum(
+            max(0, (after.counters.get(counter) or 0) - (before.counters.get(counter) or 0))
+            for before, after in pairwise(samples)
+            if before.epoch == after.epoch
+        )
 
+    def values(column: str) -> list[float]:
+        return [value for sample in samples if (value := getattr(sample, column)) is not None]
 
-def _measured(now: ChainNow, sample: LatencySample, deployment: Deployment) -> Verdict:
-    p99_us, target_ms = sample.latency_us_p99, now.chain.definition["slo_p99_ms"]
-    text = "No traffic" if p99_us is None else f"p99 {latency_text(p99_us)}"
-    if target_ms is not None:
-        text += f", target {target_text(target_ms)}"
-        if p99_us is not None and p99_us > target_ms * 1000:
-            return Verdict("down", Badge("failed", "above target"), text)
-    if count := len(now.alarms):
-        return Verdict("degraded", Badge("degraded", f"live, {count} alarm{pluralize(count)}"), text)
-    return Verdict("up", STATUS_BADGES.get(deployment.status, STATUS_BADGES["live"]), text)
+    lost, rates = growth("timed_out") + growth("unread"), values("rate_pps")
+    total = lost + growth("out") + growth("dropped")
+    latencies_us = {name: values(f"latency_us_{name}") for name in ("p50", "p95", "p99")}
+    return {
+        "rate_pps": fmean(rates) if rates else None,
+        **{f"latency_{name}_ms": median(us) / 1000 if us else None for name, us in latencies_us.items()},
+        "loss_ratio": lost / total if total else None,
+        "drop_ratio": growth("dropped") / total if total else None,
+    }

@@ -24,7 +24,7 @@ from apps.chains.selectors.words import (
 )
 from apps.chains.services.nf_types import SERVICE_DEFAULT
 from apps.chains.views.graphs import Json
-from apps.chains.views.installed import load_errors_table, sources_of, status_of
+from apps.chains.views.installed import load_errors_table, sources_of, verdict_of
 from nfvportal.plugins import Cell
 from nfvportal.portal.accounts.access import Role, has_role, role_required
 from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
@@ -84,7 +84,7 @@ def _columns(servers: Sequence[Json]) -> list[Column]:
 
     return [
         Column("Type", "type", "title", cell=name),
-        Column("Status", cell=lambda row: status_of(row, servers)),
+        Column("Status", cell=lambda row: verdict_of(row, servers)),
         Column("Description", cell=_description),
         Column("Reads", cell=lambda row: fields_text(row.profile["reads"])),
         Column("Writes", cell=lambda row: fields_text(row.profile["writes"])),

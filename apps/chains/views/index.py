@@ -10,7 +10,7 @@ from django.shortcuts import render
 from apps.chains.events import ChainRow
 from apps.chains.selectors import chain_list, chain_rows
 from apps.chains.selectors.live import chains_now
-from apps.chains.selectors.status import Verdict, statuses_of
+from apps.chains.selectors.verdicts import Verdict, verdicts_of
 from apps.chains.selectors.words import (
     STATUS_BADGES,
     latency_text,
@@ -165,7 +165,7 @@ def _entries() -> list[_Entry]:
     states = chains_now(chains)
     entries = [
         _Entry(row, now.alarms, status, now.live_plan.chain_version if now.live_plan else None)
-        for row, now, status in zip(chain_rows(chains), states, statuses_of(states), strict=True)
+        for row, now, status in zip(chain_rows(chains), states, verdicts_of(states), strict=True)
     ]
     return sorted(entries, key=lambda entry: (not entry.alarms, entry.rank, entry.row["name"]))
 

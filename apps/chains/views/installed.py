@@ -36,7 +36,7 @@ def sources_of(row: NfType, servers: Sequence[Json]) -> list[str]:
     )
 
 
-def status_of(row: NfType, servers: Sequence[Json]) -> list[object]:
+def verdict_of(row: NfType, servers: Sequence[Json]) -> list[object]:
     """Return the cell that says where a type runs, and why not elsewhere."""
     if not can_run(row.implementation):
         return [Badge("idle", "model only")]

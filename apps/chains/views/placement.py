@@ -11,7 +11,7 @@ from django.utils.html import format_html, format_html_join
 
 from apps.chains.models import ChainPlacement
 from apps.chains.selectors import placement_data, placement_list
-from apps.chains.selectors.status import Verdict
+from apps.chains.selectors.verdicts import Verdict
 from apps.chains.selectors.words import action_html, latency_text, packet_rate_text, when_and_who
 from apps.chains.views.graphs import Json
 from apps.chains.views.parts import plain_table, requested_id

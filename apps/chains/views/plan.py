@@ -8,7 +8,7 @@ from django.utils.html import format_html
 
 from apps.chains.models import Plan
 from apps.chains.selectors import plan_data, plan_list
-from apps.chains.selectors.status import Verdict
+from apps.chains.selectors.verdicts import Verdict
 from apps.chains.selectors.words import predicted_text
 from apps.chains.views.comparison import comparison_context
 from apps.chains.views.graphs import Json, graph_html

@@ -10,7 +10,7 @@ from django.shortcuts import redirect, render
 
 from apps.chains.forms import RolloutForm
 from apps.chains.selectors import chain_get, chain_list, chain_rows
-from apps.chains.selectors.status import chain_statuses
+from apps.chains.selectors.verdicts import chain_verdicts
 from apps.chains.services.rollouts import rollout_begin, rollout_changes
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role, role_required
@@ -50,7 +50,7 @@ def rollout(request: HttpRequest, name: str) -> HttpResponse:
     copies = list(chain_list().filter(definition__copy_of=row.name))
     rows = [
         {**state, "attachment": copy.definition["attachment"], "badge": status.badge}
-        for copy, state, status in zip(copies, chain_rows(copies), chain_statuses(copies), strict=True)
+        for copy, state, status in zip(copies, chain_rows(copies), chain_verdicts(copies), strict=True)
     ]
     listing = listing_of(request, rows, COPY_COLUMNS, find_in=[itemgetter("name"), itemgetter("status")])
     return render(request, "chains/rollout.html", shown | {"listing": listing})

@@ -22,7 +22,7 @@ from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import chains_for, last_failure, missing_preparation
 from apps.chains.selectors.rule_sets import empty_rule_sets
 from apps.chains.selectors.stacking import live_rules
-from apps.chains.selectors.status import Verdict, chain_statuses, status_cell
+from apps.chains.selectors.verdicts import Verdict, chain_verdicts, status_cell
 from apps.chains.services.deployment_requests import (
     are_devices_connected,
     chains_with_state,
@@ -123,7 +123,7 @@ def _rows(classifier: Device) -> Iterator[list[Cell]]:
     live = live_rules([classifier]).get(classifier, {})
     stack = Stack(live.values())
     places = {rule.chain: place for place, rule in enumerate(stack.rules)}
-    rows = zip(chains, chain_statuses(chains), strict=True)
+    rows = zip(chains, chain_verdicts(chains), strict=True)
     for chain, status in sorted(rows, key=lambda each: (places.get(each[0].name, len(places)), each[0].name)):
         skipping = ", ".join(one.chain for one in stack.skipping(live[chain])) if chain in live else ""
         nfs = definition_shown(chain)["nfs"]

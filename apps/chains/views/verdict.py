@@ -9,7 +9,7 @@ from django.shortcuts import render
 from apps.chains.models import DRIFT, Chain, Plan
 from apps.chains.selectors import plan_list
 from apps.chains.selectors.live import ChainNow, chain_now
-from apps.chains.selectors.status import status_of
+from apps.chains.selectors.verdicts import verdict_of
 from apps.chains.selectors.words import packet_rate_text
 
 
@@ -25,7 +25,7 @@ def verdict_context(chain: Chain) -> dict[str, Any]:
     requested = plans.exclude(reason__startswith=DRIFT).first() if newest and newest.is_automatic else newest
     is_proposed = newest and newest.is_automatic and newest.is_feasible and newest != now.live_plan
     return {
-        "verdict": replace(status_of(now, is_planned=newest is not None), total=_rate(now)),
+        "verdict": replace(verdict_of(now, is_planned=newest is not None), total=_rate(now)),
         "live_version": now.live_plan and now.live_plan.chain_version,
         "latest_version": chain.version,
         "planned": requested if requested and _is_waiting(requested, now) else None,

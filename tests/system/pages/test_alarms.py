@@ -92,7 +92,7 @@ def test_an_alarm_is_seen_taken_and_closed(
     expect(worst).to_contain_text("acknowledged by admin")
     expect(worst.get_by_role("button", name="Unacknowledge")).to_be_focused()
     others.get_by_role("button").click()
-    expect(others.get_by_role("button", name="Unacknowledge")).to_be_focused()
+    expect(worst).to_contain_text("2 alarms")  # of one incident, and now with one holder
 
     portal.manage("shell", "--command", GONE)
     expect(worst).to_have_count(0)
@@ -113,14 +113,11 @@ def test_a_page_that_gets_no_update_says_so(admin_page: Page, watched: WatchedPa
     watched.open("/sites/")
     status = admin_page.locator("#live-status")
     expect(status).to_contain_text("live")
-    held: list[Route] = []
-    admin_page.route("**/sites/", lambda route: held.append(route))
+    admin_page.route("**/sites/", lambda _: None)  # never answered
     admin_page.evaluate("import('/static/js/fetched_page.js').then((page) => page.ask())")
     admin_page.clock.run_for(1000)
     admin_page.clock.set_system_time(admin_page.evaluate("Date.now()") / 1000 + 21)
     expect(status).to_contain_text("slow to update this page")
     expect(admin_page.locator("body")).to_have_attribute("data-fresh", "stale")
     admin_page.unroute("**/sites/")
-    for route in held:
-        route.continue_()
     expect(status).not_to_contain_text("stale")

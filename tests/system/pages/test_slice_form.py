@@ -21,4 +21,3 @@ def test_functions_are_chosen_and_filled_in(admin_page: Page, watched: WatchedPa
     assert function["type"] == "firewall"
     assert function["params"]["rules"][-1] == {"action": "deny", "services": "tcp:23"}
     assert_all_looks(admin_page, "/slices/add/ with a firewall")
-    admin_page.screenshot(path="/tmp/slice.png", full_page=True)
