@@ -161,7 +161,6 @@ MANIFEST = AppManifest(
         "devices": Topic("nfvportal.portal.inventory.selectors:devices_snapshot", by_site=True),
         "alarms": Topic("nfvportal.portal.alarms.selectors:alarms_snapshot", by_site=True),
         "events": Topic("nfvportal.portal.events.selectors:events_snapshot", by_site=True),
-        "health": Topic("nfvportal.portal.runtime.health.selectors:health_snapshot"),  # deprecated
         "automation": Topic("nfvportal.portal.automation.selectors:automation_snapshot"),
         "jobs": Topic("nfvportal.portal.jobs.selectors:jobs_snapshot"),
         "job": Topic("nfvportal.portal.jobs.selectors:jobs_snapshot", has_key=True),

@@ -288,7 +288,6 @@ SPECTACULAR_SETTINGS = {
     "ENUM_NAME_OVERRIDES": registry().api_enums,
     "POSTPROCESSING_HOOKS": [
         "drf_spectacular.hooks.postprocess_schema_enums",
-        "nfvportal.portal.web.rest.renamed.describe_renamed_fields",
         "nfvportal.portal.interfaces.api.openapi.describe_interfaces",
     ],
 }

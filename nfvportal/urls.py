@@ -27,7 +27,6 @@ api_v1: list[URLPattern | URLResolver] = [
     path("search/", SearchView.as_view(), name="search-api"),
     path("netbox/", include("nfvportal.portal.config.netbox.api.urls")),
     path("notifications/", include("nfvportal.portal.notices.api.urls")),
-    path("notices/", include("nfvportal.portal.notices.api.deprecated")),
     path("lab/", include("nfvportal.portal.demo.api.urls")),
     *(path(f"{app.name}/", include(app.api)) for app in registry().apps.values() if app.api),
     path("", include("nfvportal.portal.web.rest.urls")),

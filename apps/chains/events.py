@@ -16,7 +16,6 @@ placements ask REST); telemetry: name of the chain -> ``ChainRate``.
 | ``plan_ready`` | ``{"plan": plan or infeasible}`` |
 | ``plan_proposed`` | ``{"plan": summary}``, of a plan that the portal made by itself |
 | ``deployment_changed`` | ``{"deployment": DeploymentData or None, "live_plan": plan or None}`` |
-| ``alarm`` | ``{"alarm": AlarmData}``, opened or closed; deprecated |
 | ``nf_alert`` | ``{"alert": AlertData}``; earlier ones are not in the snapshot, REST has them |
 | ``trace_ready`` | ``{"trace": TraceData}`` |
 
@@ -37,7 +36,6 @@ PLAN_KINDS = get_args(PlanKindName)
 PLACEMENT_KINDS = ["placement", "infeasible"]
 SloStateName = Literal["none", "unknown", "met", "missed"]
 SLO_STATES = get_args(SloStateName)
-ALARM_KINDS = ["slo", "undeclared_write", "drift", "function_silent", "overshadowed", "site_chain_bypassed"]
 
 
 class NfTypeData(TypedDict):
@@ -75,7 +73,6 @@ class DeploymentData(TypedDict):
     servers: list[str]
     devices: dict[str, dict[str, Any]]
     switchover: dict[str, Any]
-    told: dict[str, Any]
     previous: int | None
     error: str
     reason: str
@@ -137,19 +134,6 @@ class ChainRow(ChainRate):
     version: int
     updated_at: str
     updated_by: str
-
-
-class AlarmData(TypedDict):
-    """A shared alarm in the deprecated shape of chain alarms; it is open while ``cleared_at_s`` is ``None``."""
-
-    id: int
-    chain: str
-    kind: str
-    key: str
-    message: str
-    data: dict[str, Any]
-    raised_at_s: float
-    cleared_at_s: float | None
 
 
 class AlertData(TypedDict):
@@ -245,4 +229,3 @@ class ChainSnapshot(TypedDict):
     deployment: DeploymentData | None
     hops: list[HopData]
     latency: LatencyData
-    alarms: list[AlarmData]

@@ -331,7 +331,6 @@ MANIFEST = AppManifest(
         ),
     },
     alarms=ALARMS,
-    bulk_reactions={"chains.announce_alarm": "apps.chains.services.announcements:announce_alarm_events"},
     reactions={
         "chains.undeclared_write": ["chains.record_undeclared_write"],
         "chains.classifier.state": ["chains.follow_fabric"],
@@ -342,8 +341,6 @@ MANIFEST = AppManifest(
         "chains.nf_alert": ["chains.announce_nf_alert", "chains.raise_alert_alarm"],
         "chains.connection_blocked": ["chains.spread_block"],
         "chains.nf_alerts_suppressed": ["chains.announce_nf_alert"],
-        "alarms.opened": ["chains.announce_alarm"],
-        "alarms.closed": ["chains.announce_alarm"],
     },
     schedule=[
         Periodic(

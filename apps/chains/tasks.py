@@ -177,12 +177,6 @@ def ingest_classifier_samples(device_id: int, columns: Mapping[str, Sequence[Any
     telemetry.classifier_samples_ingest(columns=columns)
 
 
-@shared_task(name="chains.announce_alarm")
-def announce_alarm(event_id: int) -> None:
-    """A shared alarm opened or closed."""
-    announcements.announce_alarm(Event.objects.get(pk=event_id).data["alarm"])
-
-
 @shared_task(name="chains.rollup")
 def rollup() -> None:
     """Sum the seconds of live chains by the minute."""

@@ -11,7 +11,6 @@ state.
 | ``capture_changed`` | ``{"capture": CaptureData}`` |
 | ``capture_removed`` | ``{"id": int}`` |
 | ``block_rule_changed`` | ``{"id": int}``, for a rule without an observed connection |
-| ``alarm_changed`` | ``{"alarm": AlarmData}``, opened, acknowledged or closed; deprecated |
 
 Telemetry (coalesced): ``connection:<id>`` -> ``ConnectionRow``, ``domain:<site>`` -> ``DomainData``. The list holds the
 newest ``CONNECTIONS_SHOWN`` connections; what a removal leaves room for comes with the next snapshot.
@@ -24,7 +23,6 @@ from typing import Any, TypedDict
 
 CONNECTIONS_SHOWN = 200
 CAPTURES_SHOWN = 20
-ALARMS_SHOWN = 20
 
 
 class ConnectionRow(TypedDict):
@@ -41,8 +39,6 @@ class ConnectionRow(TypedDict):
     is_blockable: bool
     is_blocked: bool
     alarm_count: int
-    coverage_ab: float | None
-    coverage_ba: float | None
     coverage_ratio_ab: float | None
     coverage_ratio_ba: float | None
     duplicate_ratio_ab: float | None
@@ -80,7 +76,6 @@ class EvidenceData(TypedDict):
     other: int | None
     false_probability: float
     message: str
-    words: str
     at_s: float
 
 
@@ -102,30 +97,14 @@ class VerdictData(TypedDict):
     gateways: list[str]
 
 
-class AlarmData(TypedDict):
-    """A shared alarm in the deprecated shape of MPTCP alarms; it needs attention until ``acknowledged_at_s``."""
-
-    id: int
-    kind: str
-    words: str
-    connection: int | None
-    domain: str
-    at_s: float
-    acknowledged_at_s: float | None
-    acknowledged_by: str
-
-
 class ConnectionData(ConnectionRow):
     """A connection with everything its page shows but the points. ``fallback_s``: when it went on as plain TCP."""
 
     fallback_s: float | None
     fallback_reason: str
-    fallback_words: str
     subflows: list[SubflowData]
     evidence: list[EvidenceData]
     block_rules: list[VerdictData]
-    verdicts: list[VerdictData]
-    alarms: list[AlarmData]
 
 
 class CaptureData(TypedDict):
@@ -155,8 +134,6 @@ class DomainData(TypedDict):
     subflow_count: int
     processed_at_s: float | None
     processed_by: str
-    worked_at_s: float | None
-    worked_by: str
     sensors: list[str]
 
 
@@ -170,8 +147,6 @@ class LookingData(TypedDict):
     error: str
     statistics: dict[str, Any]
     reported_at_s: float | None
-    told: dict[str, Any]
-    told_at_s: float | None
 
 
 class SensorData(LookingData):
@@ -202,4 +177,3 @@ class MptcpSnapshot(TypedDict):
     connections: list[ConnectionRow]
     domains: list[DomainData]
     captures: list[CaptureData]
-    alarms: list[AlarmData]

@@ -12,10 +12,8 @@ from django.http import Http404
 from apps.mptcp.engine.answers.path_advice import path_advice
 from apps.mptcp.engine.answers.values import FlowKey
 from apps.mptcp.events import (
-    ALARMS_SHOWN,
     CAPTURES_SHOWN,
     CONNECTIONS_SHOWN,
-    AlarmData,
     CaptureData,
     CollectorData,
     ConnectionData,
@@ -48,7 +46,7 @@ from apps.mptcp.specs import COLLECTOR_ROLE, SENSOR_ROLE
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.selectors import alarm_list
 from nfvportal.portal.inventory.answers import Answer, AnswerWord
-from nfvportal.portal.inventory.models import Device, DeviceStatus, Link, Site
+from nfvportal.portal.inventory.models import Device, DeviceStatus, Link
 from nfvportal.portal.inventory.standby import active_answers
 
 # Where samples are usually sent, and how many datagrams per second one router usually needs.
@@ -73,28 +71,8 @@ def connection_list() -> QuerySet[Connection]:
 
 
 def mptcp_alarm_list() -> QuerySet[Alarm]:
-    """Return the shared alarms of this app, newest first, with the name of their site as ``domain``."""
-    site_name = Site.objects.filter(pk=OuterRef("site_id")).values("name")
-    return alarm_list().filter(kind__startswith="mptcp.").annotate(domain=Subquery(site_name))
-
-
-def mptcp_alarm_data(row: Alarm) -> AlarmData:
-    """Return an alarm of ``mptcp_alarm_list`` in the deprecated shape.
-
-    That shape has no closed state, so an alarm that closed automatically is shown as acknowledged, by no user.
-    """
-    assert row.opened_at is not None
-    acknowledged_at = row.taken_at or row.closed_at
-    return {
-        "id": row.pk,
-        "kind": row.kind.removeprefix("mptcp."),
-        "words": row.words,
-        "connection": row.data.get("connection"),
-        "domain": getattr(row, "domain", None) or "",
-        "at_s": row.opened_at.timestamp(),
-        "acknowledged_at_s": acknowledged_at.timestamp() if acknowledged_at else None,
-        "acknowledged_by": row.taken_by,
-    }
+    """Return the shared alarms of this app, newest first."""
+    return alarm_list().filter(kind__startswith="mptcp.")
 
 
 def connection_search(
@@ -151,8 +129,6 @@ def connection_row(row: Connection) -> ConnectionRow:
         "is_blockable": row.is_blockable,
         "is_blocked": bool(getattr(row, "is_blocked", False)),
         "alarm_count": int(getattr(row, "alarm_count", 0)),
-        "coverage_ab": row.coverage_ab,
-        "coverage_ba": row.coverage_ba,
         "coverage_ratio_ab": coverage_ratio(row.coverage_ab),
         "coverage_ratio_ba": coverage_ratio(row.coverage_ba),
         "duplicate_ratio_ab": duplicate_ratio(row.coverage_ab),
@@ -167,21 +143,17 @@ def connection_row(row: Connection) -> ConnectionRow:
 
 
 def connection_data(row: Connection) -> ConnectionData:
-    """Return a connection of ``connection_list`` with everything its page shows. Six queries."""
+    """Return a connection of ``connection_list`` with everything its page shows. Five queries."""
     names = observer_names(row.domain)
     subflows = row.subflows.defer("points")
-    alarms = mptcp_alarm_list().filter(data__connection=row.pk)[:ALARMS_SHOWN]
     rules = [verdict_data(verdict) for verdict in row.verdicts.all()]
     return {
         **connection_row(row),
         "fallback_s": row.fallback_s,
         "fallback_reason": row.fallback_words,
-        "fallback_words": row.fallback_words,
         "subflows": [subflow_data(subflow, names) for subflow in subflows],
         "evidence": [evidence_data(evidence) for evidence in row.evidence.all()],
         "block_rules": rules,
-        "verdicts": rules,
-        "alarms": [mptcp_alarm_data(alarm) for alarm in alarms],
     }
 
 
@@ -232,7 +204,6 @@ def evidence_data(row: Evidence) -> EvidenceData:
         "other": row.other,
         "false_probability": row.false_probability,
         "message": row.words,
-        "words": row.words,
         "at_s": row.at_s,
     }
 
@@ -304,8 +275,6 @@ def domain_data(row: AssociationDomain, sensors: Iterable[str]) -> DomainData:
         "subflow_count": row.subflow_count,
         "processed_at_s": processed_at_s,
         "processed_by": row.worked_by,
-        "worked_at_s": processed_at_s,
-        "worked_by": row.worked_by,
         "sensors": sorted(sensors),
     }
 
@@ -390,8 +359,6 @@ def _said(
             "error": answer.reason if answer and is_no else "",
             "statistics": statistics,
             "reported_at_s": reported_at_s,
-            "told": statistics,
-            "told_at_s": reported_at_s,
         }
         said[device.pk] = data, answer is not None and answer.is_applied
     return said
@@ -428,7 +395,7 @@ def change_data(row: ChangeLog) -> dict[str, Any]:
 
 
 def mptcp_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:
-    """Return what the topic ``mptcp`` starts with. Five queries, whatever the number of connections."""
+    """Return what the topic ``mptcp`` starts with. Four queries, whatever the number of connections."""
     del user, topic  # every viewer sees all connections
     live = connection_list().filter(capture=None).exclude(state=ConnectionState.GONE)
     sensors = sensors_by_site()
@@ -436,7 +403,6 @@ def mptcp_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[s
         "connections": [connection_row(row) for row in live.order_by("-id")[:CONNECTIONS_SHOWN]],
         "domains": [domain_data(row, sensors.get(row.site.name, ())) for row in domain_list()],
         "captures": [capture_data(row) for row in capture_list()[:CAPTURES_SHOWN]],
-        "alarms": [mptcp_alarm_data(row) for row in mptcp_alarm_list()[:ALARMS_SHOWN]],
     }
     return dict(snapshot)
 

@@ -165,12 +165,9 @@ class FailoverData(TypedDict):
     stall_ms: float | None
     counted_by: str
     is_test: bool
-    is_drill: bool  # deprecated
     moves: list[dict[str, Any]]
     reported_by: list[str]
     restored_at_s: float | None
-    acknowledged_at_s: float | None
-    acknowledged_by: str
 
 
 class DrillData(TypedDict):
@@ -182,7 +179,6 @@ class DrillData(TypedDict):
     duration_s: int
     state: str
     message: str
-    words: str  # deprecated
     actor: str
 
 
@@ -230,7 +226,6 @@ class PairData(TypedDict):
     b: PairEnd
     state: PairStateName
     message: str
-    words: str  # deprecated
     since_s: float | None
     links: list[PairLink]
 
@@ -278,7 +273,6 @@ class ClassData(TypedDict):
 
     name: str
     description: str
-    words: str  # deprecated
     match: list[str]
     is_on: bool
     copies: str

@@ -154,12 +154,6 @@ def measure_costs_work(now: Expression) -> Work:
     return [FailoverEvent.objects.filter(cost_due_at__lte=now)]
 
 
-@shared_task(name="wan.measure_cost")
-def measure_cost(failover_id: int) -> None:
-    """Write what one failover cost. Only earlier versions send this."""
-    failover_costs.failover_measure(failover_id=failover_id)
-
-
 @shared_task(name="wan.refresh_agents")
 def refresh_agents(event_id: int) -> None:
     """Show that an agent came or went."""

@@ -2,7 +2,7 @@
 
 from django.urls import path
 
-from apps.wan.views import lan, lan_hosts, moved, pairs, report, routing, standby, tools
+from apps.wan.views import lan, lan_hosts, moved, pairs, report, standby, tools
 
 urlpatterns = [
     path("", pairs.pair_list, name="wan"),
@@ -25,7 +25,6 @@ urlpatterns = [
     path(
         "gateways/<str:name>/routing/", moved.gateway, {"tab": "lan", "anchor": "routing"}, name="wan-routing"
     ),
-    path("gateways/<str:name>/routing/change/", routing.routing_change, name="wan-routing-change"),
     path("gateways/<str:name>/headquarters/add/", lan.backup_add, name="wan-backup-add"),
     path("gateways/<str:name>/headquarters/<int:pk>/", lan.headquarters, name="wan-headquarters"),
     path("gateways/<str:name>/uplinks/add/", lan.uplink, name="wan-uplink-add"),

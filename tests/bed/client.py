@@ -183,7 +183,7 @@ class Operator:
 
     def alarms(self) -> list[str]:
         """Return the text of each open alarm."""
-        return [f"{row['title']}: {row['words']}" for row in self.rows("alarms?state=open")]
+        return [f"{row['title']}: {row['message']}" for row in self.rows("alarms?state=open")]
 
     # WAN
 

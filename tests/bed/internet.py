@@ -46,7 +46,7 @@ def company(bed, environment=()):
         }
         (added,) = operator.post("wan/branches", [branch])
         operator.change_pair(site, **RELAXED, **UNBONDED)
-        bed.enrol(f"{site}-gw", added["line"], *environment, *(with_numba() if site == "b1" else ()))
+        bed.enrol(f"{site}-gw", added["command"], *environment, *(with_numba() if site == "b1" else ()))
     for host in ("web", "hq-host", "b1-host", "b2-host"):
         bed.serve(host, "echo", "mirror")
     operator.wait_up()

@@ -134,7 +134,7 @@ def _changes(
     def revision(name: str) -> int:
         (answer,) = browser.get_json(f"/api/v1/inventory/devices/{ids[name]}/desired-states/")
         since_s[name] = datetime.fromisoformat(answer["since"]).timestamp()
-        return int(answer["revision"]) if answer["word"] == "applied" else 0
+        return int(answer["revision"]) if answer["apply_state"] == "applied" else 0
 
     def is_beyond(held: dict[str, int]) -> bool:
         return all(revision(end) > held[end] for end in held)

@@ -135,7 +135,6 @@ class MatchSerializer(serializers.Serializer[Any]):
     dst_port = serializers.ListField(child=serializers.IntegerField(), required=False)
 
 
-@extend_schema_serializer(deprecate_fields=["told"])
 class DeploymentSerializer(serializers.Serializer[Deployment]):
     """The deployment of a plan on its devices."""
 
@@ -152,7 +151,6 @@ class DeploymentSerializer(serializers.Serializer[Deployment]):
     switchover = serializers.DictField(
         help_text="packets held and lost, and time waited, at the epoch change"
     )
-    told = serializers.DictField()
     previous = serializers.IntegerField(allow_null=True)
     error = serializers.CharField()
     reason = serializers.CharField()
@@ -166,7 +164,6 @@ class DeploymentSerializer(serializers.Serializer[Deployment]):
         return dict(deployment_data(instance))
 
 
-@extend_schema_serializer(deprecate_fields=["told"])
 class DeploymentDetailSerializer(DeploymentSerializer):
     """A deployment. While it is active, ``comparison`` has its predicted and measured values."""
 

@@ -6,7 +6,6 @@ from rest_framework.routers import SimpleRouter
 from apps.chains.api import (
     appliance_views,
     attachment_views,
-    deprecated,
     form_views,
     installed_views,
     placement_views,
@@ -26,7 +25,6 @@ router.register("deployments", plan_views.DeploymentViewSet, basename="chain-dep
 router.register("rule-sets", rule_set_views.RuleSetViewSet, basename="rule-set")
 router.register("rule-set-versions", rule_set_views.RuleSetVersionViewSet, basename="rule-set-version")
 router.register("signature-overrides", rule_set_views.SignatureOverrideViewSet, basename="signature-override")
-router.register("alarms", deprecated.AlarmViewSet, basename="chain-alarm")
 urlpatterns = [
     *router.urls,
     path("installed-types/", installed_views.InstalledTypesView.as_view(), name="chains-installed-types"),

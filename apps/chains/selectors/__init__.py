@@ -14,7 +14,6 @@ from apps.chains.engine.analysis.overlap import ports_shared
 from apps.chains.engine.catalogue import FOR_TESTS, HAZARDS, LAB_ONLY
 from apps.chains.engine.nfs.nat import Nat
 from apps.chains.events import (
-    AlarmData,
     ChainData,
     ChainRate,
     ChainRow,
@@ -48,10 +47,9 @@ from apps.chains.models import (
 from apps.chains.selectors.attachments import deployments_beside
 from apps.chains.selectors.stacking import sharing_notes
 from nfvportal.portal.alarms.models import Alarm
-from nfvportal.portal.alarms.selectors import about_filter, alarm_list
+from nfvportal.portal.alarms.selectors import alarm_list
 from nfvportal.portal.events.models import Event
 
-ALARMS_SHOWN = 20
 HISTORY_WINDOW = timedelta(minutes=5)
 # A measurement older than this says nothing about now.
 FRESH = timedelta(seconds=5)
@@ -161,7 +159,6 @@ def deployment_data(row: Deployment, chain: Chain | None = None) -> DeploymentDa
         "servers": row.servers,
         "devices": row.devices,
         "switchover": row.told,
-        "told": row.told,
         "previous": row.previous_id,
         "error": row.error,
         "reason": row.reason,
@@ -334,21 +331,6 @@ def chain_alarm_list() -> QuerySet[Alarm]:
     return alarm_list().filter(kind__startswith="chains.")
 
 
-def chain_alarm_data(row: Alarm) -> AlarmData:
-    """Return an alarm of ``chain_alarm_list`` in the deprecated shape."""
-    assert row.opened_at is not None
-    return {
-        "id": row.pk,
-        "chain": row.subject,
-        "kind": "slo" if row.kind == "chains.slo_missed" else row.kind.removeprefix("chains."),
-        "key": row.key.partition("/earlier:")[0].partition("/")[2],  # migrated repeats have that suffix
-        "message": row.words,
-        "data": row.data,
-        "raised_at_s": row.opened_at.timestamp(),
-        "cleared_at_s": row.closed_at.timestamp() if row.closed_at else None,
-    }
-
-
 def chain_rows(chains: Iterable[Chain]) -> list[ChainRow]:
     """Return chains as the list shows them. Three queries more, whatever the number of chains."""
     rows = list(chains)
@@ -453,12 +435,11 @@ def chains_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[
 
 
 def chain_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:
-    """Return what the topic ``chain:<name>`` starts with. Nine queries at most."""
+    """Return what the topic ``chain:<name>`` starts with. Eight queries at most."""
     del user  # every viewer sees all chains
     row = chain_get(topic.partition(":")[2])
     deployment = deployment_shown(row)
     newest = plan_list(chain=row.name).exclude(reason__startswith=DRIFT).first()
-    alarms = chain_alarm_list().filter(about_filter(f"chain:{row.pk}"))
     implementations = implementations_by_type()
     snapshot: ChainSnapshot = {
         "chain": chain_data(row),
@@ -467,6 +448,5 @@ def chain_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[s
         "deployment": deployment_data(deployment, row) if deployment else None,
         "hops": hop_list(row, deployment.epoch) if deployment else [],
         "latency": latency_data(row),
-        "alarms": [chain_alarm_data(alarm) for alarm in alarms[:ALARMS_SHOWN]],
     }
     return dict(snapshot)

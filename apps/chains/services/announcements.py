@@ -1,14 +1,12 @@
 """What browsers are told after a commit, in one place: which change goes onto which topic."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from django.db import transaction
 
 from apps.chains.models import Chain, ChainPlacement, Deployment, Plan
 from apps.chains.selectors import (
-    chain_alarm_data,
-    chain_alarm_list,
     chain_data,
     chain_get,
     chain_row,
@@ -92,16 +90,3 @@ def announce_nf_alert(event: Event) -> None:
 def _after_commit(name: str, tell: Callable[[Chain], None]) -> None:
     """Read the chain anew after the commit: what is told is what a snapshot would say."""
     transaction.on_commit(lambda: tell(chain_get(name)), robust=True)
-
-
-def announce_alarm(alarm_id: int) -> None:
-    """Publish the deprecated event ``alarm``, if this committed alarm is about a chain."""
-    for row in chain_alarm_list().filter(pk=alarm_id):
-        publish(topic_of(row.subject), "alarm", {"alarm": chain_alarm_data(row)})
-
-
-def announce_alarm_events(events: Sequence[Event]) -> None:
-    """Do ``announce_alarm`` for the events of this app's alarms."""
-    for event in events:
-        if event.data["kind"].startswith("chains."):
-            announce_alarm(event.data["alarm"])

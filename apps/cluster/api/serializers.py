@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from drf_spectacular.utils import extend_schema_field, extend_schema_serializer
+from drf_spectacular.utils import extend_schema_field
 from rest_framework import serializers
 
 from apps.cluster.engine.repairs import CARRIED_OUT, RepairKind
@@ -12,14 +12,11 @@ from apps.cluster.models import Cluster
 from apps.cluster.selectors import ClusterLine
 from apps.cluster.services.clusters import EDITABLE, SECRETS
 from apps.cluster.services.protections import FAILURES
-from nfvportal.portal.web.rest.renamed import renamed_fields
 from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
 
 EVIDENCE_SOURCES: Final = [source.value for source in EvidenceSource]
 REPAIR_ACTIONS: Final = [kind.action for kind in RepairKind]
-AUTOMATIC_REPAIRS: Final = {kind.action: kind for kind in CARRIED_OUT} | {
-    kind.value: kind for kind in CARRIED_OUT
-}
+AUTOMATIC_REPAIRS: Final = {kind.action: kind for kind in CARRIED_OUT}
 
 
 class ClusterSerializer(StrictModelSerializer):
@@ -36,7 +33,6 @@ class ClusterSerializer(StrictModelSerializer):
         fields: tuple[str, ...] = ("id", *EDITABLE, *SECRETS)
 
 
-@renamed_fields(refuses="write_error")
 class MemberSerializer(serializers.Serializer[Any]):
     """The last status that a member reported."""
 
@@ -59,7 +55,6 @@ class FindingEvidenceSerializer(serializers.Serializer[Any]):
     observed_at = serializers.DateTimeField(source="at")
 
 
-@renamed_fields(says="message", heals_itself="is_transient")
 class FindingSerializer(serializers.Serializer[Any]):
     """A fault or a risk that the diagnosis found."""
 
@@ -83,15 +78,12 @@ class PathSerializer(serializers.Serializer[Any]):
     state = serializers.ChoiceField(choices=[state.value for state in PathState])
 
 
-@extend_schema_serializer(deprecate_fields=["kind"])
-@renamed_fields(says="message")
 class RepairSerializer(serializers.Serializer[Any]):
     """A recommended repair with its expected result."""
 
     action = serializers.ChoiceField(source="kind.action", choices=REPAIR_ACTIONS)
     message = serializers.CharField(source="says")
     leader = serializers.CharField(help_text="The target of a leadership transfer; otherwise empty.")
-    kind = serializers.ChoiceField(choices=[kind.value for kind in RepairKind])
 
 
 class ClusterDetourSerializer(serializers.Serializer[Any]):
@@ -112,8 +104,6 @@ class RepairResultSerializer(serializers.Serializer[Any]):
     message = serializers.CharField(help_text="Which members accept writes again, or the obstacle.")
 
 
-@extend_schema_serializer(deprecate_fields=["automatic"])
-@renamed_fields(sentence="summary")
 class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
     """The status and diagnosis of a cluster."""
 
@@ -144,7 +134,6 @@ class ClusterStateSerializer(serializers.Serializer[ClusterLine]):
     paths = serializers.SerializerMethodField(
         help_text="Empty if neither agents nor members report any path."
     )
-    automatic = serializers.ListField(child=serializers.CharField(), source="cluster.automatic")
 
     def get_automatic_repairs(self, line: ClusterLine) -> list[str]:
         """Return the actions that are enabled."""
@@ -171,9 +160,7 @@ class LeaderSerializer(StrictSerializer):
 class AutomaticSerializer(StrictSerializer):
     """Enables or disables one automatic repair."""
 
-    repair = serializers.ChoiceField(
-        choices=[*AUTOMATIC_REPAIRS], help_text="A repair action. The values with spaces are deprecated."
-    )
+    repair = serializers.ChoiceField(choices=[*AUTOMATIC_REPAIRS], help_text="A repair action.")
     is_allowed = serializers.BooleanField()
     prepares_relays = serializers.BooleanField(
         required=False,
@@ -185,7 +172,6 @@ class AutomaticSerializer(StrictSerializer):
         return AUTOMATIC_REPAIRS[name].value
 
 
-@renamed_fields(says="summary")
 class ProtectionSerializer(serializers.Serializer[Any]):
     """The route protection that is in force."""
 
@@ -212,7 +198,6 @@ class ProtectSerializer(StrictSerializer):
     )
 
 
-@renamed_fields(says="message")
 class HarmfulCutSerializer(serializers.Serializer[Any]):
     """Links whose simultaneous failure disconnects members."""
 
@@ -221,7 +206,6 @@ class HarmfulCutSerializer(serializers.Serializer[Any]):
     message = serializers.CharField(source="says")
 
 
-@renamed_fields(says="summary")
 class ProtectionPlanSerializer(serializers.Serializer[Any]):
     """A preview of route protection."""
 
@@ -237,7 +221,6 @@ class ProtectionPlanSerializer(serializers.Serializer[Any]):
     cuts_then = HarmfulCutSerializer(many=True, help_text="The same with the planned routes.")
 
 
-@renamed_fields(refused="unavailable", says="summary")
 class OutlookSerializer(serializers.Serializer[Any]):
     """The predicted state of a cluster after any elections."""
 
@@ -252,7 +235,6 @@ class OutlookSerializer(serializers.Serializer[Any]):
     summary = serializers.CharField(source="says")
 
 
-@renamed_fields(is_now="is_current")
 class SuppositionSerializer(serializers.Serializer[Any]):
     """The result of simulated link failures under one routing scheme."""
 
@@ -261,7 +243,6 @@ class SuppositionSerializer(serializers.Serializer[Any]):
     outlook = OutlookSerializer()
 
 
-@renamed_fields(says="message")
 class SpanSerializer(serializers.Serializer[Any]):
     """An interval or an instant in the history of a cluster."""
 

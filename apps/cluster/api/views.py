@@ -166,12 +166,6 @@ class ClusterViewSet(RouteActions, EditViewSet):
         line = control_line(self.get_object(), request.query_params.getlist("without"))
         return Response(SuppositionSerializer(line.suppositions, many=True).data)
 
-    @extend_schema(responses=SpanSerializer(many=True), parameters=[MINUTES], deprecated=True)
-    @action(detail=True, pagination_class=None, filter_backends=())
-    def past(self, request: Request, pk: str) -> Response:
-        """Return the same as ``history/``."""
-        return self._history(request)
-
     @extend_schema(responses=SpanSerializer(many=True), parameters=[MINUTES])
     @action(detail=True, pagination_class=None, filter_backends=())
     def history(self, request: Request, pk: str) -> Response:

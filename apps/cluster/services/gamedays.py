@@ -111,7 +111,6 @@ def gameday_run(*, cluster_id: int, gameday: GameDay, note: Note) -> dict[str, A
         "predicted": predicted and predicted.value,
         "found_after_s": found and round(found[0] - changed_s, 2),
         "message": found[1] if found else "",
-        "says": found[1] if found else "",  # deprecated
         "seen": [[round(at_s - changed_s, 2), kind] for at_s, kind in seen],
         "repair": gameday.repair and gameday.repair.value,
         "repaired_after_s": repaired_after_s and round(repaired_after_s, 2),

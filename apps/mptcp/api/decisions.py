@@ -32,8 +32,9 @@ from nfvportal.portal.web.rest.views import ReadViewSet
 STATE_FILTER = OpenApiParameter("state", OpenApiTypes.STR, enum=["open", "ended"])
 
 
-class BlockRuleBase(ReadViewSet):
-    """What `block-rules/` and the deprecated `verdicts/` have in common."""
+@extend_schema_view(list=extend_schema(parameters=[STATE_FILTER]))
+class BlockRuleViewSet(ReadViewSet):
+    """Block rules, newest first."""
 
     serializer_class = VerdictRowSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-id",)
@@ -65,8 +66,10 @@ class BlockRuleBase(ReadViewSet):
             raise ConflictError(str(error)) from error
         return Response(VerdictRowSerializer(row).data, status=status.HTTP_201_CREATED)
 
-    def end_rule(self, request: Request) -> Response:
-        """End the rule that the URL names."""
+    @extend_schema(request=UndoSerializer, responses=VerdictRowSerializer)
+    @action(detail=True, methods=["post"])
+    def unblock(self, request: Request, pk: str) -> Response:
+        """End a block rule now. A rule that has already ended is not changed."""
         serializer = UndoSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
         assert isinstance(request.user, User)
@@ -74,17 +77,6 @@ class BlockRuleBase(ReadViewSet):
         return Response(
             VerdictRowSerializer(verdict_undo(row=self.get_object(), actor=actor, reason=reason)).data
         )
-
-
-@extend_schema_view(list=extend_schema(parameters=[STATE_FILTER]))
-class BlockRuleViewSet(BlockRuleBase):
-    """Block rules, newest first."""
-
-    @extend_schema(request=UndoSerializer, responses=VerdictRowSerializer)
-    @action(detail=True, methods=["post"])
-    def unblock(self, request: Request, pk: str) -> Response:
-        """End a block rule now. A rule that has already ended is not changed."""
-        return self.end_rule(request)
 
 
 class OperatorOnly(RolePermission):

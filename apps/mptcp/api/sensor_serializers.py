@@ -7,11 +7,9 @@ from rest_framework import serializers
 from apps.mptcp.selectors import DATAGRAM_RATE_MAX, IPFIX_PORT, SFLOW_PORT
 from apps.mptcp.services.collectors import EXPORTERS_MAX, RATE_MAX
 from nfvportal.portal.web.rest.fields import PortField
-from nfvportal.portal.web.rest.renamed import renamed_fields
 from nfvportal.portal.web.rest.strict import FiniteFloatField, StrictSerializer
 
 
-@renamed_fields(told="statistics", told_at_s="reported_at_s")
 class LookingSerializer(serializers.Serializer[Any]):
     """A sensor or collector with its latest counters."""
 

@@ -2,10 +2,8 @@
 
 from typing import Any, cast
 
-from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
-from apps.mptcp.engine.answers.values import AlarmKind
 from apps.mptcp.formats.capture_options import DIRECTIONS
 from apps.mptcp.models import (
     CHANGE_KINDS,
@@ -27,21 +25,17 @@ from apps.mptcp.selectors import (
     connection_data,
     connection_row,
     domain_data,
-    mptcp_alarm_data,
     sensors_by_site,
     subflow_data,
     verdict_data,
 )
-from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.inventory.validators import validate_name
 from nfvportal.portal.web.rest.fields import PortField
-from nfvportal.portal.web.rest.renamed import renamed_fields
 from nfvportal.portal.web.rest.strict import FiniteFloatField, StrictSerializer
 
 FLOWS_MAX = 1000
 
 
-@extend_schema_serializer(deprecate_fields=["coverage_ab", "coverage_ba"])
 class ConnectionRowSerializer(serializers.Serializer[Connection]):
     """A connection in a list. `tokens` are eight hexadecimal digits, as in `ss -M`."""
 
@@ -66,8 +60,6 @@ class ConnectionRowSerializer(serializers.Serializer[Connection]):
     duplicate_ratio_ba = serializers.FloatField(
         allow_null=True, help_text="the same for the return direction"
     )
-    coverage_ab = serializers.FloatField(allow_null=True, help_text="includes duplicates, so it can exceed 1")
-    coverage_ba = serializers.FloatField(allow_null=True, help_text="includes duplicates, so it can exceed 1")
     tokens = serializers.ListField(child=serializers.CharField())
     evidence_kinds = serializers.ListField(child=serializers.ChoiceField(choices=EVIDENCE_KINDS))
     addresses = serializers.ListField(child=serializers.CharField())
@@ -107,7 +99,6 @@ class SubflowRowSerializer(SubflowSerializer):
         return {**subflow_data(instance, {}), "connection": instance.connection_id}
 
 
-@renamed_fields(words="message")
 class EvidenceSerializer(serializers.Serializer[Any]):
     """Evidence that a subflow belongs to its connection. `other` is the sibling it was compared with, if any."""
 
@@ -139,25 +130,6 @@ class VerdictSerializer(serializers.Serializer[Any]):
     gateways = serializers.ListField(child=serializers.CharField())
 
 
-class MptcpAlarmSerializer(serializers.Serializer[Alarm]):
-    """An MPTCP alarm. One that closed automatically has ``acknowledged_at_s`` but no ``acknowledged_by``."""
-
-    id = serializers.IntegerField()
-    kind = serializers.ChoiceField(choices=[*(kind.value for kind in AlarmKind), "records_lost"])
-    words = serializers.CharField()
-    connection = serializers.IntegerField(allow_null=True)
-    domain = serializers.CharField()
-    at_s = serializers.FloatField()
-    acknowledged_at_s = serializers.FloatField(allow_null=True)
-    acknowledged_by = serializers.CharField()
-
-    def to_representation(self, instance: Alarm) -> dict[str, Any]:
-        """Return the same data as the live stream."""
-        return dict(mptcp_alarm_data(instance))
-
-
-@extend_schema_serializer(deprecate_fields=["alarms", "coverage_ab", "coverage_ba"])
-@renamed_fields(fallback_words="fallback_reason", verdicts="block_rules")
 class ConnectionSerializer(ConnectionRowSerializer):
     """A connection with its subflows, evidence and block rules."""
 
@@ -166,7 +138,6 @@ class ConnectionSerializer(ConnectionRowSerializer):
     subflows = SubflowSerializer(many=True)
     evidence = EvidenceSerializer(many=True)
     block_rules = VerdictSerializer(many=True)
-    alarms = MptcpAlarmSerializer(many=True)
 
     def to_representation(self, instance: Connection) -> dict[str, Any]:
         """Return the same data as the live stream."""
@@ -321,7 +292,6 @@ class SubflowPathSerializer(serializers.Serializer[Any]):
     links = serializers.ListField(child=serializers.CharField())
 
 
-@renamed_fields(words="message")
 class PathAdviceSerializer(serializers.Serializer[Any]):
     """Which subflows use disjoint links. `unknown` lists subflows not observed on any known link."""
 
@@ -333,7 +303,6 @@ class PathAdviceSerializer(serializers.Serializer[Any]):
     message = serializers.CharField()
 
 
-@renamed_fields(worked_at_s="processed_at_s", worked_by="processed_by")
 class DomainSerializer(serializers.Serializer[AssociationDomain]):
     """An association domain: the records from one site's sensors and collectors."""
 

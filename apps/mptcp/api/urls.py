@@ -7,7 +7,6 @@ from apps.mptcp.api import (
     accuracy_views,
     collector_views,
     decisions,
-    deprecated,
     sensor_views,
     uploads,
     views,
@@ -19,10 +18,8 @@ router.register("subflows", views.SubflowViewSet, basename="mptcp-subflow")
 router.register("captures", uploads.CaptureViewSet, basename="mptcp-capture")
 router.register("domains", views.DomainViewSet, basename="mptcp-domain")
 router.register("block-rules", decisions.BlockRuleViewSet, basename="mptcp-block-rule")
-router.register("verdicts", deprecated.VerdictViewSet, basename="mptcp-verdict")
 router.register("subscriptions", decisions.SubscriptionViewSet, basename="mptcp-subscription")
 router.register("changes", views.ChangeViewSet, basename="mptcp-change")
-router.register("alarms", deprecated.AlarmViewSet, basename="mptcp-alarm")
 urlpatterns = [
     *router.urls,
     path("accuracy/", accuracy_views.AccuracyView.as_view(), name="mptcp-accuracy"),

@@ -120,12 +120,6 @@ class ConnectionViewSet(ReadViewSet):
         row = self.get_object()
         return Response(dsn_figure(list(row.subflows.all())))
 
-    @extend_schema(responses=OpenApiTypes.OBJECT, filters=False, deprecated=True)
-    @action(detail=True, pagination_class=None)
-    def picture(self, request: Request, pk: str) -> Response:
-        """Use `chart/` instead."""
-        return self.chart(request, pk)  # type: ignore[call-arg]  # the stubs lose the binding
-
     @extend_schema(responses=PathAdviceSerializer, filters=False)
     @action(detail=True, pagination_class=None)
     def paths(self, request: Request, pk: str) -> Response:

@@ -176,7 +176,6 @@ def connection_json(connection: Connection) -> dict[str, Any]:
         "is_ended": connection.is_ended,
         "first_s": connection.first_s,
         "last_s": connection.last_s,
-        "coverage": list(connection.coverage),
         "coverage_ratio": [coverage_ratio(ratio) for ratio in connection.coverage],
         "duplicate_ratio": [duplicate_ratio(ratio) for ratio in connection.coverage],
         "tokens": [f"{token:08x}" for token in connection.tokens],
@@ -218,15 +217,13 @@ def _evidence_json(evidence: Evidence, flows: dict[int, FlowKey]) -> dict[str, A
         "other": evidence.other if evidence.other in flows else None,
         "false_probability": evidence.false_probability,
         "message": evidence.words,
-        "words": evidence.words,
     }
 
 
 def _file_json(file: FileReport) -> dict[str, Any]:
     decoded = asdict(file.decoded)
     decoded |= {name: {str(k): v for k, v in decoded[name].items()} for name in _LINK_COUNTS}
-    error, warnings = file.trouble, list(file.decoded.unread)
-    said = {"error": error, "warnings": warnings, "trouble": error, "unread": warnings}
+    said = {"error": file.trouble, "warnings": list(file.decoded.unread)}
     return {"path": file.path, "observer": file.observer, **said, **decoded}
 
 
@@ -237,7 +234,7 @@ def answer_lines(answer: FileAnswer) -> Iterator[str]:
         yield (
             f"{file['path']}: {_counted(file['packet_count'], 'packet')}, {file['tcp_count']} TCP, "
             f"{file['mptcp_count']} MPTCP, {sum(file['malformed'].values())} malformed, "
-            f"{file['truncated_count']} truncated" + "".join(f"; {words}" for words in file["unread"])
+            f"{file['truncated_count']} truncated" + "".join(f"; {words}" for words in file["warnings"])
         )
     for connection in data["connections"]:
         yield ""
@@ -246,7 +243,7 @@ def answer_lines(answer: FileAnswer) -> Iterator[str]:
             f"{connection['confidence']:.6f}{', ended' if connection['is_ended'] else ''}"
         )
         if fallback := connection["fallback"]:
-            yield f"  fell back to plain TCP at {fallback['at_s']:.6f} s: {fallback['words']}"
+            yield f"  fell back to plain TCP at {fallback['at_s']:.6f} s: {fallback['message']}"
         for flow in connection["subflows"]:
             first, last = ("b", "a") if flow["client"] == "b" else ("a", "b")
             arrow = "->" if flow["client"] else "<->"  # who opened it was not seen
@@ -257,7 +254,7 @@ def answer_lines(answer: FileAnswer) -> Iterator[str]:
             for other in flow["translated"]:
                 yield f"    Also seen across NAT as {_endpoint(other, first)} {arrow} {_endpoint(other, last)}."
             yield from (
-                f"    {evidence['words']}"
+                f"    {evidence['message']}"
                 for evidence in connection["evidence"]
                 if evidence["subflow"] == flow["id"]
             )

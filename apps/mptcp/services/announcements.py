@@ -13,7 +13,6 @@ from apps.mptcp.selectors import (
     connection_list,
     connection_row,
     domain_data,
-    mptcp_alarm_data,
     mptcp_alarm_list,
     sensors_by_site,
 )
@@ -93,11 +92,9 @@ def announce_verdict(row: Verdict) -> None:
 
 
 def announce_alarm(alarm_id: int) -> None:
-    """Publish the deprecated event ``alarm_changed`` and the alarm's connection, if this committed alarm is ours."""
-    for alarm in map(mptcp_alarm_data, mptcp_alarm_list().filter(pk=alarm_id)):
-        publish(LIST_TOPIC, "alarm_changed", {"alarm": alarm})
-        if alarm["connection"] is not None:
-            announce_connections([alarm["connection"]])
+    """Publish the connection of a committed alarm, if it has one: its count of alarms has changed."""
+    found = mptcp_alarm_list().filter(pk=alarm_id).values_list("data__connection", flat=True)
+    announce_connections(each for each in found if each is not None)
 
 
 def announce_alarm_events(events: Sequence[Event]) -> None:

@@ -191,7 +191,6 @@ class MapChangeSerializer(StrictSerializer):
         return {int(key): link for key, link in mapping.items()}
 
 
-@extend_schema_serializer(deprecate_fields=["acknowledged_at_s", "acknowledged_by", "is_drill"])
 class FailoverSerializer(serializers.Serializer[FailoverEvent]):
     """A failover and its effect on traffic. Null means not measured."""
 
@@ -211,30 +210,25 @@ class FailoverSerializer(serializers.Serializer[FailoverEvent]):
         help_text="Source of transport_ms, lost_ms and stall_ms: hosts, gateways, or empty."
     )
     is_test = serializers.BooleanField(help_text="Whether a failover test caused it.")
-    is_drill = serializers.BooleanField(help_text="Use is_test.")
     moves = serializers.ListField(child=serializers.DictField())
     reported_by = serializers.ListField(child=serializers.CharField())
     restored_at_s = serializers.FloatField(allow_null=True)
-    acknowledged_at_s = serializers.FloatField(allow_null=True)
-    acknowledged_by = serializers.CharField()
 
     def to_representation(self, instance: FailoverEvent) -> dict[str, Any]:
         """Return the same data as the live stream."""
         return dict(failover_data(instance))
 
 
-@extend_schema_serializer(deprecate_fields=["at_work"])
 class StandbySerializer(StrictModelSerializer):
     """An HA pair. ``device`` is the standby; if it is null, ``gateway`` holds the shared addresses alone."""
 
     gateway = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
     device = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all(), allow_null=True)
     active = serializers.CharField(source="at_work", read_only=True, help_text="The active gateway.")
-    at_work = serializers.CharField(read_only=True, help_text="Use active.")
 
     class Meta:
         model = Standby
-        fields = ("id", "gateway", "device", "addresses", "active", "at_work")
+        fields = ("id", "gateway", "device", "addresses", "active")
 
 
 class NewFailoverTestSerializer(StrictSerializer):
@@ -245,7 +239,6 @@ class NewFailoverTestSerializer(StrictSerializer):
     starts_at = serializers.DateTimeField(default=None, allow_null=True)
 
 
-@extend_schema_serializer(deprecate_fields=["words"])
 class FailoverTestSerializer(serializers.Serializer[Drill]):
     """A failover test. Its result is listed among the failovers."""
 
@@ -255,7 +248,6 @@ class FailoverTestSerializer(serializers.Serializer[Drill]):
     duration_s = serializers.IntegerField()
     state = serializers.CharField(help_text="planned, running, over or cancelled")
     message = serializers.CharField(help_text="Why the test was cancelled or stopped early.")
-    words = serializers.CharField(help_text="Use message.")
     actor = serializers.CharField()
 
     def to_representation(self, instance: Drill) -> dict[str, Any]:

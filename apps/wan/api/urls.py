@@ -24,7 +24,6 @@ router.register("lan-hosts", history.LanHostViewSet, basename="lan-host")
 router.register("firewall-log", history.FirewallLogViewSet, basename="firewall-log")
 router.register("tool-runs", history.ToolRunViewSet, basename="tool-run")
 router.register("failover-tests", views.FailoverTestViewSet, basename="failover-test")
-router.register("drills", views.DrillViewSet, basename="drill")
 urlpatterns = [
     *router.urls,
     path("branches/", views.BranchesView.as_view(), name="wan-branches"),

@@ -16,7 +16,6 @@ from rest_framework.response import Response
 from rest_framework.views import APIView
 
 from apps.wan import selectors
-from apps.wan.api.deprecated import FailoverAcknowledgement
 from apps.wan.api.serializers import (
     FailoverSerializer,
     FailoverTestSerializer,
@@ -160,11 +159,6 @@ class FailoverTestViewSet(ReadViewSet):
         return Response(status=204)
 
 
-@extend_schema(deprecated=True, description="Use `wan/failover-tests/` instead.")
-class DrillViewSet(FailoverTestViewSet):
-    """The former route of failover tests."""
-
-
 class BranchesView(APIView):
     """Bulk creation of branches."""
 
@@ -256,10 +250,10 @@ class MapEpochViewSet(ReadViewSet):
 
 
 @_filters(link="name of a link", pair="name of a site pair")
-class FailoverViewSet(FailoverAcknowledgement, ReadViewSet):
+class FailoverViewSet(ReadViewSet):
     """Failovers, newest first."""
 
-    by_site = (*READ_BY_SITE, "acknowledge")
+    by_site = READ_BY_SITE
     site_paths = ("wan_link__pair__gateway_a__site", "wan_link__pair__gateway_b__site")
     serializer_class = FailoverSerializer
     keyset: ClassVar[tuple[str, ...]] = ("-detected_at", "-id")

@@ -174,12 +174,9 @@ def failover_data(row: FailoverEvent) -> FailoverData:
         "stall_ms": row.stall_ms,
         "counted_by": row.counted_by,
         "is_test": row.is_drill,
-        "is_drill": row.is_drill,
         "moves": row.moves,
         "reported_by": sorted(row.reports),
         "restored_at_s": row.restored_at.timestamp() if row.restored_at else None,
-        "acknowledged_at_s": row.acknowledged_at.timestamp() if row.acknowledged_at else None,
-        "acknowledged_by": row.acknowledged_by,
     }
 
 
@@ -198,7 +195,6 @@ def drill_data(row: Drill) -> DrillData:
         "duration_s": row.duration_s,
         "state": row.state,
         "message": row.words,
-        "words": row.words,
         "actor": row.actor,
     }
 
@@ -348,7 +344,6 @@ def pair_data(row: SitePair) -> PairData:
         "b": _end_data(row.gateway_b),
         "state": verdict.state,
         "message": verdict.words,
-        "words": verdict.words,
         "since_s": verdict.since_s,
         "links": [_pair_link(link) for link in row.links.all()],
     }
@@ -448,7 +443,6 @@ def class_list(pair: SitePair) -> list[ClassData]:
         {
             "name": each.name,
             "description": each.words,
-            "words": each.words,
             "match": [*pair.matches_of(each.name), *each.match],
             "is_on": each.name in pair.traffic_classes,
             "copies": pair.call_copies if each.name == VOICE else "never",

@@ -17,11 +17,10 @@ from apps.wan.engine.pair_verdict import WORKING, ToldLink, pair_verdict
 from apps.wan.events import AgentData, DrainData, LinkStateName, PairData, PairEnd, WanSnapshot
 from apps.wan.mapping import state_rank
 from apps.wan.models import LinkState, MapEpoch, SitePair, Standby, WanLink
-from apps.wan.selectors import FRESH, busier_bps, pair_snapshot, pairs_of
+from apps.wan.selectors import FRESH, busier_bps, pairs_of
 from apps.wan.selectors.link_badges import is_pending
 from nfvportal.portal.inventory.models import Device
 
-PAIR_KEYS_OF_LIST: Final = ("links", "virtual_subnets", "map", "subflows", "failovers", "agents", "goodput")
 # Name -> description; each name begins with ``nfvportal_``.
 METRICS: Final = {
     "site_up": "1 if at least one link of the site pair works; absent until its gateways have enrolled",
@@ -133,7 +132,6 @@ def _pair_data(
         "b": b,
         "state": verdict.state,
         "message": verdict.words,
-        "words": verdict.words,
         "since_s": verdict.since_s,
         "links": [
             {
@@ -153,12 +151,7 @@ def _pair_data(
 def wan_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:
     """Return what the topic ``wan`` starts with: the user's site pairs. Five queries, whatever their number."""
     del topic
-    snapshot = pair_summaries(pairs_of(user))
-    if len(snapshot["pairs"]) == 1 and SitePair.objects.count() == 1:
-        # Deprecated: in release a82d4e8 this topic described the only pair.
-        only = pair_snapshot(user, f"wan_pair:{snapshot['pairs'][0]['name']}")
-        return {**snapshot, **{key: only[key] for key in PAIR_KEYS_OF_LIST}}
-    return dict(snapshot)
+    return dict(pair_summaries(pairs_of(user)))
 
 
 def list_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:

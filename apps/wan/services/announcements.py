@@ -2,9 +2,6 @@
 
 What happens at one site pair goes onto the topic of that pair at once. Where the pair then stands goes onto both
 topics, read anew. On the list of all pairs each link tells its goodput only now and then.
-
-Deprecated: while there is only one site pair, the list's topic also carries everything of that pair's topic, which is
-what subscribers written for release a82d4e8 expect of it.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -59,16 +56,14 @@ def topic_of(name: str) -> str:
 
 def watched_pairs() -> set[str]:
     """Return the names of the site pairs whose changes have a subscriber."""
-    names = {
-        topic.removeprefix(topic_of("")) for topic in followed_topics() if topic.startswith(topic_of(""))
-    }
-    return names | set(SitePair.objects.values_list("name", flat=True)) if _is_mirrored() else names
+    prefix = topic_of("")
+    return {topic.removeprefix(prefix) for topic in followed_topics() if topic.startswith(prefix)}
 
 
 def _read_pairs(names: Collection[str]) -> set[str]:
     """Return those of some site pairs for which publishing is worthwhile. Call it after the commit."""
     topics = followed([topic_of(name) for name in names])
-    return set(names) if len(names) == 1 else {name for name in names if topic_of(name) in topics}
+    return {name for name in names if topic_of(name) in topics}
 
 
 class LinkChange(NamedTuple):
@@ -98,7 +93,7 @@ def announce_links(changes: Sequence[LinkChange]) -> None:
 
 
 def announce_failover_facts(failover: FailoverEvent) -> None:
-    """Tell what a failover cost, or who saw it."""
+    """Tell what a failover cost."""
     _announce(failover.wan_link.pair, "failover_updated", {"failover": failover_data(failover)})
 
 
@@ -213,21 +208,18 @@ def announce_removed(name: str) -> None:
 def announce_measurements(measured: Sequence[tuple[str, int, LinkMeasurement]]) -> None:
     """Publish the newest measurements, each with its pair's name and its link's id. Losing one does no harm."""
     topics = followed_topics() if measured else set()
-    is_mirrored = LIST_TOPIC in topics and _is_mirrored()
     for pair, link_id, measurement in measured:
         if topic_of(pair) in topics:
             publish_latest(topic_of(pair), measurement["name"], measurement)
         is_turn = is_list_turn(link_id, measurement["at_s"], measurement["interval_s"] or SAMPLE_S)
-        if is_mirrored or (is_turn and LIST_TOPIC in topics):
+        if is_turn and LIST_TOPIC in topics:
             goodput: LinkGoodput = {
                 "pair": pair,
                 "link": measurement["name"],
                 "at_s": measurement["at_s"],
                 "goodput_bps": measurement["goodput_bps"],
             }
-            publish_latest(
-                LIST_TOPIC, measurement["name"], {**measurement, **goodput} if is_mirrored else goodput
-            )
+            publish_latest(LIST_TOPIC, measurement["name"], goodput)
 
 
 def is_list_turn(link_id: int, at_s: float, interval_s: float = SAMPLE_S) -> bool:
@@ -260,13 +252,6 @@ def _announce(pair: SitePair, event: str, change: PairChange) -> None:
 
 def _publish(pair: SitePair, event: str, change: PairChange) -> None:
     publish(topic_of(pair.name), event, change)
-    if _is_mirrored():
-        publish(LIST_TOPIC, event, change)
-
-
-def _is_mirrored() -> bool:
-    """Whether the list's topic has a subscriber and must carry the events of the only site pair."""
-    return bool(followed([LIST_TOPIC])) and SitePair.objects.all()[:2].count() == 1
 
 
 def _announce_device(device: Device, event: str, change_of: Callable[[SitePair], PairChange]) -> None:
@@ -276,8 +261,6 @@ def _announce_device(device: Device, event: str, change_of: Callable[[SitePair],
         pairs = {topic_of(pair.name): pair for pair in pairs_of_device(device)}
         for topic in followed(list(pairs)):
             publish(topic, event, change_of(pairs[topic]))
-        if len(pairs) == 1 and _is_mirrored():
-            publish(LIST_TOPIC, event, change_of(*pairs.values()))
 
     transaction.on_commit(tell, robust=True)
 
@@ -296,8 +279,7 @@ def _announce_states(pair_ids: Collection[int], *, has_new_parts: bool = False) 
             for pair in pair_list().filter(name__in=read):
                 state: WanChange = {"pair": pair_data(pair)}
                 if LIST_TOPIC in topics:
-                    has_parts = has_new_parts and _is_mirrored()
-                    publish(LIST_TOPIC, "pair_changed", pair_parts(pair) if has_parts else state)
+                    publish(LIST_TOPIC, "pair_changed", state)
                 if topic_of(pair.name) in topics:
                     publish(topic_of(pair.name), "pair_changed", pair_parts(pair) if has_new_parts else state)
 

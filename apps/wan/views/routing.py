@@ -3,15 +3,12 @@
 from collections.abc import Iterator
 from typing import Any
 
-from django.http import HttpRequest, HttpResponse, QueryDict
-from django.views.decorators.http import require_POST
+from django.http import HttpRequest
 
 from apps.wan.models import GatewayRouting
 from apps.wan.specs.routing import RoutingSpecs
-from apps.wan.views.gateway_panels import numbered_gateways, visible_gateway
+from apps.wan.views.gateway_panels import numbered_gateways
 from nfvportal.plugins import SiteBlock
-from nfvportal.portal.accounts.access import Role, role_required
-from nfvportal.portal.config.changes.pages import object_page
 from nfvportal.portal.inventory.models import Device, Site
 
 
@@ -32,18 +29,6 @@ def _routing_of(gateway: Device) -> dict[str, Any]:
         "is_headquarters": not pairs or gateway.pairs_b.exists(),
         "settings": settings,
     }
-
-
-@role_required(Role.ADMIN)
-@require_POST
-def routing_change(request: HttpRequest, name: str) -> HttpResponse:
-    """Deprecated: the address to which the forms of the routing page were sent."""
-    preset, action = {"gateway": visible_gateway(request, name).name}, request.POST.get("action")
-    if action == "settings":
-        return object_page(request, "wan.gateway_routing", preset=preset)
-    if action == "delete":
-        request.POST = QueryDict(f"delete&{request.POST.urlencode()}")
-    return object_page(request, "wan.bgp_neighbours", request.POST.get("neighbour") or None, preset=preset)
 
 
 def _settings(gateway: Device) -> GatewayRouting:

@@ -7,8 +7,6 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from nfvportal.aliases import current_name
-
 _ROOT: Final = Path(__file__).parents[3]  # of a checkout, or an agent's archive
 _LOADER: Final[Any] = __spec__.loader  # reads files of either
 _IMPORT: Final = re.compile(r"^from (\w[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
@@ -41,8 +39,7 @@ def _read(path: str) -> tuple[str, tuple[str, ...]]:
     except OSError:
         return "", ()
     imported = []
-    for written, names in _IMPORT.findall(content.decode()):
-        module = current_name(written)
+    for module, names in _IMPORT.findall(content.decode()):
         root = _root_of(module.partition(".")[0], Path(path))
         # The JIT pipeline adds its own part to each key.
         if root is None or module.startswith("nfvportal.datapath.plane.jit"):

@@ -21,11 +21,10 @@ STEP_ACTIONS = {"taken": "acknowledged", "released": "unacknowledged"}
 
 
 class StepData(TypedDict):
-    """One step of an alarm's history; ``by`` is a user's name, empty for the portal. ``what`` is deprecated."""
+    """One step of an alarm's history; ``by`` is a user's name, empty for the portal."""
 
     at_s: float
     action: Literal["opened", "closed", "acknowledged", "unacknowledged"]
-    what: Literal["opened", "closed", "taken", "released"]
     by: str
 
 
@@ -33,7 +32,6 @@ class AlarmData(TypedDict):
     """An alarm as browsers and REST see it. Times are epoch seconds.
 
     ``count`` is how often the condition began, ``is_active`` whether it holds now; ``page`` has the details.
-    ``words``, ``lasts``, ``taken_by`` and ``taken_at_s`` are deprecated names.
     """
 
     id: int
@@ -45,21 +43,17 @@ class AlarmData(TypedDict):
     key: str
     subject: str
     message: str
-    words: str
     data: dict[str, Any]
     device_id: int | None
     site_id: int | None
     page: str
     count: int
     is_active: bool
-    lasts: bool
     began_at_s: float
     opened_at_s: float
     closed_at_s: float | None
     acknowledged_by: str
     acknowledged_at_s: float | None
-    taken_by: str
-    taken_at_s: float | None
     history: list[StepData]
 
 
@@ -70,7 +64,8 @@ def alarm_data(row: Alarm) -> AlarmData:
     kind = KINDS[row.kind]
     acknowledged_at_s = row.taken_at.timestamp() if row.taken_at else None
     history: list[Any] = [
-        {**step, "action": STEP_ACTIONS.get(step["what"], step["what"])} for step in row.history
+        {"at_s": step["at_s"], "action": STEP_ACTIONS.get(step["what"], step["what"]), "by": step["by"]}
+        for step in row.history
     ]
     return {
         "id": row.pk,
@@ -82,21 +77,17 @@ def alarm_data(row: Alarm) -> AlarmData:
         "key": row.key,
         "subject": row.subject,
         "message": row.words,
-        "words": row.words,
         "data": row.data,
         "device_id": row.device_id,
         "site_id": row.site_id,
         "page": _page(kind.page, row),
         "count": row.count,
         "is_active": row.lasts,
-        "lasts": row.lasts,
         "began_at_s": row.began_at.timestamp(),
         "opened_at_s": row.opened_at.timestamp(),
         "closed_at_s": row.closed_at.timestamp() if row.closed_at else None,
         "acknowledged_by": row.taken_by,
         "acknowledged_at_s": acknowledged_at_s,
-        "taken_by": row.taken_by,
-        "taken_at_s": acknowledged_at_s,
         "history": history,
     }
 

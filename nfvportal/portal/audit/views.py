@@ -1,15 +1,11 @@
 """The page of the audit log, for administrators."""
 
-from contextlib import suppress
-
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
-from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.audit.selectors import audit_data, audit_list
 from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
-from nfvportal.portal.web.rest.strict import BIGGEST_KEY, whole_number
 
 FILTERS = ("actor", "action", "subject")
 COLUMNS = (
@@ -29,10 +25,8 @@ def _choice(title: str, field: str) -> Choice:
 
 @role_required(Role.ADMIN)
 def index(request: HttpRequest) -> HttpResponse:
-    """List the entries, newest first; ``FILTERS`` and the deprecated ``?before=ID`` narrow the list."""
+    """List the entries, newest first; ``FILTERS`` narrow the list."""
     rows = audit_list(**{name: request.GET.get(name, "")[:200].replace("\x00", "") for name in FILTERS})
-    with suppress(InvalidInputError):
-        rows = rows.filter(id__lt=whole_number(request.GET.get("before", ""), "before", 1, BIGGEST_KEY))
     listing = listing_of(
         request,
         rows,

@@ -244,10 +244,9 @@ class Section:
 
     @cached_property
     def fields(self) -> dict[str, Any]:
-        """The serializer's writable fields in export order, by their standard names."""
-        new_names = getattr(self.serializer, "new_names", {})
+        """The serializer's writable fields in export order."""
         return {
-            new_names.get(name, name): field
+            name: field
             for name, field in self._serializer.fields.items()
             if not field.read_only and name not in self.excluded
         }

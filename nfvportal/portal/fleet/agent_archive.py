@@ -13,11 +13,10 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
 
-from nfvportal.aliases import current_name
 from nfvportal.plugins.discovery import BUNDLED, AppError, device_names, entry_point, manifest_of
 
 _CORE: Final = (
-    "nfvportal.agent", "nfvportal.aliases", "nfvportal.common", "nfvportal.datapath", "nfvportal.lab",
+    "nfvportal.agent", "nfvportal.common", "nfvportal.datapath", "nfvportal.lab",
     "nfvportal.plugins", "nfvportal.sdk", "websockets", "yaml",
 )  # fmt: skip
 _SKIPPED: Final = {".pyc", ".so"}  # Python cannot load extension modules from a zip file
@@ -33,7 +32,7 @@ def agent_archive() -> bytes:
     """
     manifests = {name: entry_point(name) for name in device_names()}
     modules = [*_CORE, *(module for name in manifests for module in manifest_of(name).agent_modules)]
-    files = {name: path for module in modules for name, path in _files(current_name(module))}
+    files = {name: path for module in modules for name, path in _files(module)}
     for target in manifests.values():
         files |= dict(_files(target.partition(":")[0], is_recursive=False))
     contents = {name: path.read_bytes() for name, path in files.items()}

@@ -210,8 +210,6 @@ def _deliver(notice: Notice) -> str:
             "text": notice.text,
             "affected": notice.felt_by,
             "created_at_s": notice.created_at.timestamp(),
-            "what": notice.what,  # deprecated
-            "felt_by": notice.felt_by,  # deprecated
         }
         return webhook_post(recipient.address, recipient.secret, json.dumps(body).encode())
     title = notice.title if notice.what == What.TEST else f"{word.capitalize()}: {notice.title}"

@@ -64,7 +64,7 @@ class Branch:
             network.hq, admin.add_site(name="hq", title="Headquarters"), network.folder / "hq-gw"
         )
         (added,) = admin.post("/api/v1/wan/branches/", [SITE])
-        self.command: str = added["line"]
+        self.command: str = added["command"]
         self.change(internet_targets=[WEB], **PATIENT_PROBING, **UNBONDED)
         for space in (network.host, network.hqhost, network.internet):
             space.start(f"{sys.executable} {TRAFFIC} mirror", "mirror")

@@ -81,7 +81,7 @@ class Administrator(Operator):
         self.delete(f"inventory/devices/{self.row('inventory/devices', name)['id']}")
 
     def enrolment_command(self, device: str) -> str:
-        return self.call(f"inventory/devices/{self.row('inventory/devices', device)['id']}/join")["line"]
+        return self.call(f"inventory/devices/{self.row('inventory/devices', device)['id']}/join")["command"]
 
     def update_agent(self, device: str) -> None:
         """Choose **Update agents**, and check that the device then runs the portal's agent."""

@@ -88,7 +88,7 @@ def test_verdict_stops_the_connection_no_other_and_is_undone(asker: Asker) -> No
         "expires_in_s": 600,
         "force": not detail["is_blockable"],
     }
-    verdict = asker.operator.post("mptcp/verdicts/", body)
+    verdict = asker.operator.post("mptcp/block-rules/", body)
 
     def grows(port: int) -> bool:
         before = asker.received_bytes(port)
@@ -98,5 +98,5 @@ def test_verdict_stops_the_connection_no_other_and_is_undone(asker: Asker) -> No
     wait_until(lambda: not grows(5001), "nothing more arrives on the blocked connection")
     wait_until(lambda: grows(5002), "the other connection goes on")
     assert not grows(5001)
-    asker.operator.post(f"mptcp/verdicts/{verdict['id']}/undo/", {"reason": "enough"})
+    asker.operator.post(f"mptcp/block-rules/{verdict['id']}/unblock/", {"reason": "enough"})
     wait_until(lambda: grows(5001), "traffic flows again")

@@ -168,7 +168,7 @@ def test_the_first_plan_knows_how_fast_compiled_functions_are(operator: Operator
 def _silent(operator: Operator) -> list[str]:
     """Return what open alarms say of functions that answer nothing."""
     rows = operator.get("alarms/?kind=chains.function_silent&state=open")["results"]
-    return [row["words"] for row in rows]
+    return [row["message"] for row in rows]
 
 
 @pytest.mark.usefixtures("traffic")

@@ -28,7 +28,7 @@ def applied_settings(site: BranchLab, gateway: str) -> dict[str, Any]:
     desired = DesiredStore(site.portal.paths.agents / gateway / "desired.json").load().get("wan.gateway")
     (device,) = [row for row in site.rows("/api/v1/inventory/devices/") if row["name"] == gateway]
     reports = site.rows(f"/api/v1/inventory/devices/{device['id']}/desired-states/")
-    applied = {(row["role"], row["revision"]) for row in reports if row["word"] == "applied"}
+    applied = {(row["role"], row["revision"]) for row in reports if row["apply_state"] == "applied"}
     if desired is None or desired.spec is None or ("wan.gateway", desired.revision) not in applied:
         return {}
     (pair,) = desired.spec["pairs"]

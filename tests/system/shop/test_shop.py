@@ -115,7 +115,7 @@ def proxied_connection():
 
 def unplug_the_headquarters_lan(operator):
     def alarms():
-        return [row["words"] for row in operator.rows("alarms/?kind=wan.lan_fault")]
+        return [row["message"] for row in operator.rows("alarms/?kind=wan.lan_fault")]
 
     ip("hq-host", "link set eth0 down")
     try:

@@ -45,15 +45,15 @@ def test_a_drill_is_a_failover_that_does_not_count_against_the_provider(operator
         return [failure["began_s"] for link in links for failure in link["failures"]]
 
     def drilled() -> list[dict[str, object]]:
-        return [row for row in operator.rows("wan/failovers/") if row["is_drill"]]
+        return [row for row in operator.rows("wan/failovers/") if row["is_test"]]
 
     operator.wait_up()
-    operator.post("wan/drills/", {"link": "b1-wan1", "duration_s": 600})
+    operator.post("wan/failover-tests/", {"link": "b1-wan1", "duration_s": 600})
     (failover,) = operator.wait(drilled, "the gateways have noticed")
     assert failover["link"] == "b1-wan1"
     assert failover["moves"]
     assert operator.states()["b2-fiber"] in WORKING, "it ends at the same interface"
     with dropped("isp-b", "bridge", "forward", "iifname b1", "oifname b1"):
         wait_answered("b1-host", SERVER)  # the drill ends when no other link works
-    operator.wait(lambda: operator.rows("wan/drills/")[0]["words"], "the portal knows")
+    operator.wait(lambda: operator.rows("wan/failover-tests/")[0]["message"], "the portal knows")
     assert drilled()[0]["last_heard_at_s"] not in failures()

@@ -120,26 +120,39 @@ CHANGED = (
     r"^(alarms|jobs|chains/nf-types)/\.results\[\]\.(title|description)$",  # display texts, which are not stored
     r"^chains/nf-types/.*\.parameters\.properties\..*\.(title|description)$",  # likewise
     r"^chains/plans/.*\.overlaps\[\]$",  # likewise
-    r"/desired-states/.*\.(revision|is_converged|word|apply_state|reason|since)$",  # recomputed, and no agent runs here
+    r"/desired-states/.*\.(revision|apply_state|reason|since)$",  # recomputed, and no agent runs here
 )
-RENUMBERED = r"^(chains|mptcp)/(alarms/\.results|.*\.alarms)\[\]\.id$"
+# Routes and fields of earlier releases that are gone; their data is checked under today's names, and in the tables.
+MOVED_ROUTES = {
+    "notices/silences": "notifications/maintenance-windows",
+    "notices/": "notifications/",
+    "mptcp/verdicts": "mptcp/block-rules",
+    "wan/drills": "wan/failover-tests",
+}
+REMOVED_ROUTES = ("chains/alarms/", "mptcp/alarms/")
+REMOVED_FIELDS = {
+    "acknowledged_at_s", "acknowledged_by", "alarms", "applied_at", "applied_error", "applied_ok", "applied_revision",
+    "at_work", "automatic", "coverage_ab", "coverage_ba", "fallback_words", "heals_itself", "is_converged", "is_drill",
+    "lasts", "only_untaken", "refuses", "says", "sentence", "taken_at_s", "taken_by", "told", "told_at_s", "verdicts",
+    "what", "word", "words", "worked_at_s", "worked_by",
+}  # fmt: skip
 
 
-def changed_responses(installation, release, monkeypatch):
+def changed_responses(installation, monkeypatch):
     """Repeat the recorded requests with the recorded API token, at the recorded time."""
     recorded = installation.recorded
     monkeypatch.setattr(timezone, "now", lambda: datetime.fromtimestamp(recorded["at_s"], UTC))
     client = Client(
         headers={"host": "localhost", "authorization": f"Bearer {recorded['secrets']['api_token']}"}
     )
-    changed = (*CHANGED, RENUMBERED) if release == "a82d4e8" else CHANGED
     found = []
     for path, old in recorded["responses"].items():
-        response = client.get(f"/api/v1/{path}")
+        if path.startswith(REMOVED_ROUTES):
+            continue
+        moved = next((path.replace(*each) for each in MOVED_ROUTES.items() if each[0] in path), path)
+        response = client.get(f"/api/v1/{moved}")
         assert response.status_code == 200, (path, response.content)
         new = response.json()
-        if path == "chains/alarms/":  # now ordered by time, not by id
-            old["results"].sort(key=lambda alarm: -alarm["raised_at_s"])
         if path == "chains/nf-types/":  # later versions ship more types
             known = {row["slug"] for row in old["results"]}
             new["results"] = [row for row in new["results"] if row["slug"] in known]
@@ -147,7 +160,9 @@ def changed_responses(installation, release, monkeypatch):
     return [
         (path, old, new)
         for path, old, new in found
-        if new != "secret" and not any(re.search(pattern, path) for pattern in changed)
+        if new != "secret"
+        and not any(re.search(pattern, path) for pattern in CHANGED)
+        and not (new == "<missing>" and path.rpartition(".")[2] in REMOVED_FIELDS)
     ]
 
 
@@ -179,7 +194,7 @@ def test_every_row_keeps_its_values(release, upgrade):
 
 @every_release
 def test_rest_returns_what_the_release_returned(release, upgraded, monkeypatch):
-    assert changed_responses(upgraded, release, monkeypatch) == []
+    assert changed_responses(upgraded, monkeypatch) == []
 
 
 @every_release
@@ -315,4 +330,4 @@ def test_a_backup_replaces_another_portal(backup, upgraded, upgrade, monkeypatch
     upgraded.recorded = original.recorded | {"responses": responses}
     with upgraded.opened():  # again, with the restored keys
         assert_secrets_open(upgraded)
-        assert changed_responses(upgraded, backup, monkeypatch) == []
+        assert changed_responses(upgraded, monkeypatch) == []

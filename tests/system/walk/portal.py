@@ -159,9 +159,11 @@ class Portal:
         self.devices = self.devices or self.rows("inventory/devices/")
         for at, device in enumerate(self.devices):
             rows = self.api("GET", f"inventory/devices/{device['id']}/desired-states/")
-            if rows := [row for row in rows if row["word"] != "applied"]:
+            if rows := [row for row in rows if row["apply_state"] != "applied"]:
                 self.devices.insert(0, self.devices.pop(at))
-                return [f"{device['name']} {row['role']} {row['word']} {row['reason']}" for row in rows]
+                return [
+                    f"{device['name']} {row['role']} {row['apply_state']} {row['reason']}" for row in rows
+                ]
         return []
 
     def pending(self, state):

@@ -17,10 +17,9 @@ def breaks(old: dict, new: dict) -> list[str]:
     schemas = Schemas(old["schemas"], new["schemas"])
     for name, operation in old["operations"].items():
         found += _operation(name, operation, new["operations"].get(name), schemas)
-    # Snapshots of releases before 0.7.0 have neither of these.
-    for name, parts in old.get("declarations", {}).items():
+    for name, parts in old["declarations"].items():
         found += _declaration(name, parts, new["declarations"].get(name), schemas)
-    for name, signature in old.get("signatures", {}).items():
+    for name, signature in old["signatures"].items():
         found += signature_breaks(name, signature, new["signatures"].get(name))
     return found
 

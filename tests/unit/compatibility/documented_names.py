@@ -78,7 +78,7 @@ def documented_names(tree: Path, under: str = "") -> list[str]:
             definitions.pop(method, None)
     names = set()
     for document in (tree / under).rglob("*.md"):
-        if document.name == "CHANGELOG.md":
+        if document.name in ("CHANGELOG.md", "deprecations.md", "module-paths.md"):
             continue
         text = document.read_text()
         names |= listed_names(text)

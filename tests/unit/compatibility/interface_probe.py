@@ -60,7 +60,11 @@ def pruned(schema):
         if key in schema:
             kept[key] = [pruned(part) for part in schema[key]]
     if "properties" in schema:
-        kept["properties"] = {name: pruned(field) for name, field in schema["properties"].items()}
+        kept["properties"] = {
+            name: pruned(field) for name, field in schema["properties"].items() if not field.get("deprecated")
+        }
+        if "required" in kept:
+            kept["required"] = [name for name in kept["required"] if name in kept["properties"]]
     return kept
 
 
@@ -83,6 +87,7 @@ def rest():
         }
         for path, methods in document["paths"].items()
         for method, operation in methods.items()
+        if not operation.get("deprecated")
     }
     return operations, {name: pruned(schema) for name, schema in document["components"]["schemas"].items()}
 

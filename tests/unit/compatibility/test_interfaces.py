@@ -1,4 +1,4 @@
-"""The product still offers everything that each release in ``interfaces/`` offered."""
+"""The product still offers everything that the release in ``interfaces/`` offered."""
 
 import json
 from dataclasses import make_dataclass
@@ -13,14 +13,8 @@ from tests.unit.compatibility.interface_probe import members_of, signature_of
 from tests.unit.compatibility.snapshot import SNAPSHOTS, interface_of
 
 RELEASES = {path.stem: json.loads(path.read_text()) for path in sorted(SNAPSHOTS.glob("*.json"))}
-# Three changes since a82d4e8 are intended. Two do not show in a snapshot: secrets are masked in responses, and the
-# lab is off unless it is enabled. This is the third.
-ACCEPTED = {
-    "a82d4e8": [
-        "GET /api/v1/wan/virtual-subnets/ response.results[].home: may be null now",
-        "GET /api/v1/wan/virtual-subnets/{}/ response.home: may be null now",
-    ]
-}
+# What the last release had only for older programs, and its snapshot cannot mark as deprecated.
+ACCEPTED = {"9164936d": []}
 
 
 @pytest.fixture(scope="module")
@@ -29,8 +23,8 @@ def today():
     return interface_of(CHECKOUT, sorted(name for name in names if "." not in name.partition(":")[2]))
 
 
-def test_supported_releases_have_snapshots():
-    assert RELEASES.keys() >= {"a82d4e8", "8486d07", "645a898", "5dd0176", "2019441", "9164936d"}
+def test_the_last_release_has_a_snapshot():
+    assert RELEASES.keys() == {"9164936d"}
 
 
 def test_version_differs_from_every_release():
@@ -47,7 +41,7 @@ def test_nothing_that_a_release_offered_is_missing(today):
         for message in breaks(offered, today)
         if message not in ACCEPTED.get(release, ())
     ]
-    assert not found, "\n".join(["Incompatible changes; deprecate instead:", *found])
+    assert not found, "\n".join(["Incompatible changes:", *found])
 
 
 def test_documented_python_names_can_be_imported():
@@ -66,7 +60,7 @@ NEW_SITE, ALARMS = "POST /api/v1/inventory/sites/", "GET /api/v1/alarms/"
 REMOVED = object()
 
 
-def changed(path, value, release="8486d07"):
+def changed(path, value, release="9164936d"):
     """Return the interface of a release with one entry set, or removed."""
     interface = parent = dict(RELEASES[release])
     for key in path[:-1]:
@@ -108,7 +102,7 @@ def changed(path, value, release="8486d07"):
     ],
 )  # fmt: skip
 def test_comparison_names_what_broke(path, value, message):
-    assert message in breaks(RELEASES["8486d07"], changed(path, value))
+    assert message in breaks(RELEASES["9164936d"], changed(path, value))
 
 
 @pytest.mark.parametrize(
@@ -123,7 +117,7 @@ def test_comparison_names_what_broke(path, value, message):
     ],
 )
 def test_comparison_accepts_additions(path):
-    assert breaks(changed(path, REMOVED), RELEASES["8486d07"]) == []
+    assert breaks(changed(path, REMOVED), RELEASES["9164936d"]) == []
 
 
 ALERT, DRAIN, STATE = "event chains.nf_alert", "action wan.drain_link", "query wan.link_state"
@@ -153,7 +147,7 @@ LINK = ("declarations", STATE, "output", "properties", "links", "items", "proper
     ],
 )  # fmt: skip
 def test_comparison_names_the_contract_that_broke(path, value, message):
-    assert breaks(RELEASES["645a898"], changed(path, value, "645a898")) == [message]
+    assert breaks(RELEASES["9164936d"], changed(path, value, "9164936d")) == [message]
 
 
 @pytest.mark.parametrize(
@@ -166,7 +160,7 @@ def test_comparison_names_the_contract_that_broke(path, value, message):
     ],
 )
 def test_comparison_accepts_additions_to_contracts(path):
-    assert breaks(changed(path, REMOVED, "645a898"), RELEASES["645a898"]) == []
+    assert breaks(changed(path, REMOVED, "9164936d"), RELEASES["9164936d"]) == []
 
 
 def probed(function):

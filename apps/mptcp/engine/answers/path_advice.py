@@ -41,7 +41,6 @@ def path_advice(
         "shared_links": {link: subflows for link, subflows in shared.items() if len(subflows) > 1},
         "unknown": sorted(seen.keys() - set(known)),
         "message": message,
-        "words": message,
     }
 
 

@@ -2,13 +2,11 @@
 
 from typing import Any
 
-from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from nfvportal.portal.alarms.kinds import KINDS, SEVERITIES
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.selectors import alarm_data
-from nfvportal.portal.web.rest.renamed import renamed_fields
 from nfvportal.portal.web.rest.strict import BIGGEST_KEY, StrictSerializer
 
 BULK_MAX = 1000
@@ -23,23 +21,19 @@ def _alarm_ids() -> serializers.ListField:
     )
 
 
-@extend_schema_serializer(deprecate_fields=["what"])
 class AlarmStepSerializer(serializers.Serializer[Any]):
     """One step of an alarm's history."""
 
     at_s = serializers.FloatField()
     action = serializers.ChoiceField(choices=["opened", "closed", "acknowledged", "unacknowledged"])
-    what = serializers.ChoiceField(
-        choices=["opened", "closed", "taken", "released"], help_text="Use `action`."
-    )
     by = serializers.CharField(help_text="User name; empty for automatic steps.")
 
 
-@renamed_fields(taken_from="previous_user")
 class AcknowledgementSerializer(StrictSerializer):
     """An acknowledgement."""
 
-    taken_from = serializers.CharField(
+    previous_user = serializers.CharField(
+        source="taken_from",
         default="",
         allow_blank=True,
         max_length=150,
@@ -59,15 +53,6 @@ class BulkAcknowledgementSerializer(AcknowledgementSerializer):
     alarms = _alarm_ids()
 
 
-class HandOverSerializer(BulkAcknowledgementSerializer):
-    """Alarms to acknowledge (`take`) or unacknowledge (`release`) in one transaction."""
-
-    verb = serializers.ChoiceField(choices=["take", "release"])
-
-
-@renamed_fields(
-    words="message", lasts="is_active", taken_by="acknowledged_by", taken_at_s="acknowledged_at_s"
-)
 class AlarmSerializer(serializers.Serializer[Alarm]):
     """An alarm. Times are epoch seconds."""
 

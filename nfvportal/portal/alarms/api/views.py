@@ -16,7 +16,6 @@ from nfvportal.portal.alarms.api.serializers import (
     AlarmIdsSerializer,
     AlarmSerializer,
     BulkAcknowledgementSerializer,
-    HandOverSerializer,
 )
 from nfvportal.portal.alarms.kinds import KINDS, SEVERITIES
 from nfvportal.portal.alarms.models import Alarm
@@ -40,7 +39,7 @@ STATES = ("open", "closed")
 class AlarmViewSet(ReadViewSet):
     """Alarms of all apps, newest first."""
 
-    by_site = (*READ_BY_SITE, "acknowledge", "unacknowledge", "take", "release")
+    by_site = (*READ_BY_SITE, "acknowledge", "unacknowledge")
     site_paths = ("site_id",)
     site_device = "device_id"
     serializer_class = AlarmSerializer
@@ -96,24 +95,6 @@ class AlarmViewSet(ReadViewSet):
     def bulk_unacknowledge(self, request: Request) -> Response:
         """Withdraw your acknowledgement of several alarms in one transaction."""
         return _change_several(request, AlarmIdsSerializer, verb="release")
-
-    @extend_schema(request=AcknowledgementSerializer, responses=AlarmSerializer, deprecated=True)
-    @action(detail=True, methods=["post"])
-    def take(self, request: Request, pk: str) -> Response:
-        """Use `POST alarms/{id}/acknowledge/` instead."""
-        return self.acknowledge(request, pk)  # type: ignore[call-arg]  # the stubs lose the binding
-
-    @extend_schema(request=None, responses=AlarmSerializer, deprecated=True)
-    @action(detail=True, methods=["post"])
-    def release(self, request: Request, pk: str) -> Response:
-        """Use `POST alarms/{id}/unacknowledge/` instead."""
-        return self.unacknowledge(request, pk)  # type: ignore[call-arg]  # the stubs lose the binding
-
-    @extend_schema(request=HandOverSerializer, responses=AlarmSerializer(many=True), deprecated=True)
-    @action(detail=False, methods=["post"], url_path="hand-over", pagination_class=None)
-    def hand_over(self, request: Request) -> Response:
-        """Use `POST alarms/acknowledge/` or `POST alarms/unacknowledge/` instead."""
-        return _change_several(request, HandOverSerializer)
 
 
 def _change_several(request: Request, serializer: type[StrictSerializer], **fixed: str) -> Response:

@@ -19,5 +19,4 @@ urlpatterns = [
     path("devices/<int:device_id>/revoke/", devices.revoke, name="device-revoke"),
     path("alarms/silences/", maintenance.silences, name="silences"),
     path("alarms/silences/<int:pk>/", maintenance.silences, name="silence-change"),
-    path("alarms/silences/<int:pk>/delete/", maintenance.silence_delete, name="silence-call-off"),
 ]

@@ -8,5 +8,4 @@ urlpatterns = [
     path("", views.sources, name="netbox"),
     path("<int:pk>/", views.sources, name="netbox-edit"),
     path("<int:pk>/preview/", views.preview, name="netbox-preview"),
-    path("<int:pk>/delete/", views.delete, name="netbox-delete"),
 ]

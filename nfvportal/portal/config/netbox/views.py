@@ -1,8 +1,5 @@
 """The page of NetBox sources. A preview continues on the page of its configuration run."""
 
-from typing import Any
-
-from django.contrib import messages
 from django.contrib.auth.models import User
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
@@ -13,15 +10,11 @@ from nfvportal.portal.config.changes.pages import object_page
 from nfvportal.portal.config.models import RunAction
 from nfvportal.portal.config.netbox.imports import import_start
 from nfvportal.portal.config.netbox.models import Source
-from nfvportal.portal.config.netbox.services import source_delete
 
 
 @role_required(Role.ADMIN)
 def sources(request: HttpRequest, pk: int | None = None) -> HttpResponse:
     """List the sources; add one, or edit one."""
-    if "api_token" in request.POST:  # deprecated name of the field
-        data: Any = request.POST.copy()
-        data["token"], request.POST = data["api_token"], data
     if pk or request.method == "POST":
         return object_page(request, "netbox_sources", pk)
     rows = Source.objects.select_related("job").defer("token")
@@ -35,13 +28,3 @@ def preview(request: HttpRequest, pk: int) -> HttpResponse:
     assert isinstance(request.user, User)
     source = get_object_or_404(Source, pk=pk)
     return redirect(import_start(source=source, action=RunAction.DIFF, user=request.user, keeps_files=True))
-
-
-@require_POST
-@role_required(Role.ADMIN)
-def delete(request: HttpRequest, pk: int) -> HttpResponse:
-    """Deprecated: delete a source without a confirmation."""
-    source = get_object_or_404(Source, pk=pk)
-    source_delete(source=source, actor=request.user)
-    messages.success(request, f"The source {source} was deleted. The objects that it imported remain.")
-    return redirect("netbox")

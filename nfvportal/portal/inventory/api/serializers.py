@@ -3,17 +3,16 @@
 from typing import Any
 
 from drf_spectacular.types import OpenApiTypes
-from drf_spectacular.utils import extend_schema_field, extend_schema_serializer
+from drf_spectacular.utils import extend_schema_field
 from rest_framework import serializers
 from rest_framework.relations import PKOnlyObject
 
 from nfvportal.common.inputs.tables import MAX_TABLE_BYTES
-from nfvportal.portal.inventory.answers import APPLY_STATES, Answer, AnswerWord
+from nfvportal.portal.inventory.answers import APPLY_STATES, Answer
 from nfvportal.portal.inventory.enrolment import MAX_INTERFACES
 from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from nfvportal.portal.inventory.services import EDITABLE
 from nfvportal.portal.inventory.validators import MAX_ADDRESSES
-from nfvportal.portal.web.rest.renamed import renamed_fields
 from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
 from nfvportal.portal.web.rest.table_upload import TableFileSerializer
 
@@ -26,9 +25,6 @@ class SiteSerializer(StrictModelSerializer):
         fields = ("id", *EDITABLE[Site])
 
 
-@extend_schema_serializer(
-    deprecate_fields=["word", "applied_revision", "applied_ok", "applied_error", "applied_at", "is_converged"]
-)
 class AnswerSerializer(serializers.Serializer[Answer]):
     """The status of a device's desired state in one role."""
 
@@ -37,7 +33,6 @@ class AnswerSerializer(serializers.Serializer[Answer]):
         choices=list(APPLY_STATES.values()),
         help_text="`incomplete`: inventory data is missing, and the previous desired state stays in effect.",
     )
-    word = serializers.ChoiceField(choices=[word.value for word in AnswerWord])
     reason = serializers.CharField(help_text="Why it is not applied; empty otherwise.")
     since = serializers.DateTimeField(allow_null=True)
     revision = serializers.IntegerField()
@@ -45,11 +40,6 @@ class AnswerSerializer(serializers.Serializer[Answer]):
         help_text="It failed because it cut the device off from the portal."
     )
     is_withdrawn = serializers.BooleanField()
-    applied_revision = serializers.IntegerField(allow_null=True)
-    applied_ok = serializers.BooleanField(allow_null=True)
-    applied_error = serializers.CharField()
-    applied_at = serializers.DateTimeField(allow_null=True)
-    is_converged = serializers.BooleanField()
 
 
 class DeviceSerializer(StrictModelSerializer):
@@ -148,12 +138,11 @@ class JoinSerializer(StrictSerializer):
     interfaces = ReportedInterfaceSerializer(many=True, max_length=MAX_INTERFACES)  # type: ignore[call-arg]
 
 
-@renamed_fields(line="command")
 class JoinLineSerializer(serializers.Serializer[Any]):
     """An enrolment command, shown only once."""
 
     device = serializers.CharField()
-    line = serializers.CharField(help_text="Shell command to run on the machine.")
+    command = serializers.CharField(source="line", help_text="Shell command to run on the machine.")
 
 
 class ImportSerializer(StrictSerializer):

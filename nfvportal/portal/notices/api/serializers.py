@@ -5,11 +5,9 @@ from rest_framework import serializers
 
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.notices.models import Notice, Recipient, Silence
-from nfvportal.portal.web.rest.renamed import renamed_fields
 from nfvportal.portal.web.rest.strict import StrictModelSerializer
 
 
-@renamed_fields(only_untaken="only_unacknowledged")
 class RecipientSerializer(StrictModelSerializer):
     """A recipient of notifications. `address` and `secret` are write-only."""
 
@@ -33,9 +31,10 @@ class RecipientSerializer(StrictModelSerializer):
         model = Recipient
         fields = (
             "id", "name", "address", "secret", "service", "address_shown", "severity", "kinds", "sites", "delay_s",
-            "only_untaken", "is_active",
+            "only_unacknowledged", "is_active",
         )  # fmt: skip
         read_only_fields = ("service", "address_shown")
+        extra_kwargs = {"only_unacknowledged": {"source": "only_untaken"}}
 
 
 class SilenceSerializer(StrictModelSerializer):
@@ -62,7 +61,7 @@ class SilenceSerializer(StrictModelSerializer):
         read_only_fields = ("created_by",)
 
 
-@extend_schema_serializer(component_name="Notification", deprecate_fields=["what"])
+@extend_schema_serializer(component_name="Notification")
 class NoticeSerializer(StrictModelSerializer):
     """A notification. It is pending while `retry_at` is set."""
 
@@ -72,7 +71,7 @@ class NoticeSerializer(StrictModelSerializer):
     class Meta:
         model = Notice
         fields = (
-            "id", "recipient", "incident", "event", "what", "severity", "title", "text", "created_at", "sent_at",
+            "id", "recipient", "incident", "event", "severity", "title", "text", "created_at", "sent_at",
             "retry_at", "failure_count", "error",
         )  # fmt: skip
         read_only_fields = fields

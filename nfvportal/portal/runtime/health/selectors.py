@@ -5,12 +5,11 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
-from typing import Any, Final, Literal, TypedDict, cast
+from typing import Final, Literal, TypedDict, cast
 
 import redis
 from django.apps import apps
 from django.conf import settings
-from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db import DatabaseError, connection
 from django.db.migrations.executor import MigrationExecutor
 from django.template.defaultfilters import filesizeformat
@@ -53,12 +52,6 @@ def part_health() -> list[PartData]:
     parts.append(_part("agents", "Agents", _agents))
     parts.append(_part("lab", "Lab", _lab))
     return parts
-
-
-def health_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:
-    """Return the snapshot of the deprecated topic ``health``."""
-    del user, topic
-    return {"parts": part_health()}
 
 
 def readiness() -> dict[str, str]:

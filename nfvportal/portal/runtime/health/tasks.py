@@ -3,9 +3,7 @@
 from celery import Task, shared_task, signals
 
 from nfvportal.portal.runtime.health.heartbeats import heartbeat_write
-from nfvportal.portal.runtime.health.selectors import part_health
 from nfvportal.portal.runtime.health.shared_metrics import metrics_push_start, metrics_push_stop
-from nfvportal.portal.web.live.publish import followed, publish
 
 
 def _push_from_now_on(task: Task, **_: object) -> None:
@@ -25,10 +23,8 @@ signals.worker_shutdown.connect(_push_last)
 
 @shared_task(name="health.heartbeat_control")
 def heartbeat_control() -> None:
-    """Sign of life of the control queue; also refreshes the topic ``health`` while it has subscribers."""
+    """Sign of life of the control queue."""
     heartbeat_write("control")
-    if followed(["health"]):
-        publish("health", "health_checked", {"parts": part_health()})
 
 
 @shared_task(name="health.heartbeat_engine")

@@ -1,5 +1,0 @@
-"""Deprecated: the former location of ``Rerouter``, which earlier releases documented."""
-
-from apps.wan.agent.links.rerouter import Rerouter
-
-__all__ = ["Rerouter"]
