@@ -129,4 +129,6 @@ class SliceForm(PageForm):
 
     def show_error(self, path: str, message: str) -> None:
         """The fields of the first match and of the window are the form's own."""
+        if path.startswith("functions["):
+            self.fields["functions"].widget.attrs |= {"data-error-field": path, "data-error": message}
         super().show_error(re.sub(r"^(matches\[0\]|window)\.", "", path), message)

@@ -27,16 +27,24 @@ def verdict_context(chain: Chain) -> dict[str, Any]:
     return {
         "verdict": replace(verdict_of(now, is_planned=newest is not None), total=_rate(now)),
         "live_version": now.live_plan and now.live_plan.chain_version,
+        "is_rolled_back": _is_rolled_back(now),
         "latest_version": chain.version,
         "planned": requested if requested and _is_waiting(requested, now) else None,
         "proposed": newest if is_proposed else None,
     }
 
 
+def _is_rolled_back(now: ChainNow) -> bool:
+    previous = now.deployment.previous if now.deployment and now.live_plan else None
+    return previous is not None and now.live_plan is not None and previous.plan_id > now.live_plan.pk
+
+
 def _is_waiting(plan: Plan, now: ChainNow) -> bool:
+    """A plan that was rolled back is not offered again."""
     status = now.deployment.status if now.deployment else ""
     has_failed = status == "failed" and now.deployment is not None and now.deployment.plan_id == plan.pk
-    return plan != now.live_plan and status not in ("pending", "applying") and not has_failed
+    is_new = plan != now.live_plan and not has_failed and status not in ("pending", "applying")
+    return is_new and not (now.live_plan and plan.deployments.filter(status="superseded").exists())
 
 
 def _rate(now: ChainNow) -> str:

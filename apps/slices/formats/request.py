@@ -148,9 +148,29 @@ def single_matches(request: Json) -> list[Json]:
 
 def request_warnings(request: Json) -> list[str]:
     """Return what is valid in a complete request, but probably not meant."""
-    if (loss := request["loss_ratio"] or 0) < _IMPLAUSIBLE_LOSS_RATIO:
-        return []
-    return [f"A loss ratio of {loss:g} allows {100 * loss:g} % packet loss. For {loss:g} %, write {loss:g}%."]
+    warnings = [
+        "The firewall drops all traffic of this slice: it has no allow rule."
+        for function in request["functions"]
+        if function["type"] == "firewall" and not _allows_any(function.get("params") or {})
+    ]
+    if (loss := request["loss_ratio"] or 0) >= _IMPLAUSIBLE_LOSS_RATIO:
+        warnings.append(
+            f"A loss ratio of {loss:g} allows {100 * loss:g} % packet loss. For {loss:g} %, write {loss:g}%."
+        )
+    return warnings
+
+
+def _allows_any(params: Json) -> bool:
+    """Whether a firewall's settings allow something. They are not validated yet.
+
+    >>> _allows_any({}), _allows_any({"default": "allow"}), _allows_any({"rules": [{"action": "allow"}]})
+    (False, True, True)
+    """
+    rules = params["rules"] if isinstance(params.get("rules"), list) else []
+    return "allow" in [
+        params.get("default"),
+        *(rule.get("action") for rule in rules if isinstance(rule, dict)),
+    ]
 
 
 def _match(path: str, value: object) -> Json:

@@ -25,6 +25,7 @@ from nfvportal.portal.web.pages.form_layout import PageForm, Step
 MBPS = 10**6
 BRANCHES_TRIED = 20
 BRANCHES_SHOWN = 100
+_ALL = slice(None)
 _PRIVATE = [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")]
 # A comma separates uplinks, unless it is the decimal mark of a rate.
 _BETWEEN_UPLINKS = re.compile(r"[;\n]|,(?![0-9])|,(?=[^\s,]+\s+[0-9])")
@@ -249,25 +250,26 @@ class BranchTableForm(TableForm):
     def preview(self, actor: Actor) -> dict[str, Any]:
         """Try the first branches, and return what the page shows of the table; nothing if one cannot be added."""
         with transaction.atomic():
-            pairs = self.save(actor, first=BRANCHES_TRIED)
+            for at in range(tried_count := min(len(self.bodies), BRANCHES_TRIED)):
+                self.save(actor, slice(at, at + 1))
             transaction.set_rollback(True)
-        if not pairs:
+        if self.errors:
             return {}
         return {
             "kept": self.keep(),
             "count": len(self.bodies),
-            "tried_count": len(pairs),
+            "tried_count": tried_count,
             "rows": [
                 body | {"line": line, "links": list(map(_uplink_text, branch_arguments(body)["uplinks"]))}
                 for line, body in zip(self.lines, self.bodies[:BRANCHES_SHOWN], strict=False)
             ],
         }
 
-    def save(self, actor: Actor, first: int | None = None) -> list[tuple[SitePair, str]]:
-        """Add all branches, or the first ones; an empty list when one cannot be, which the form then says."""
+    def save(self, actor: Actor, part: slice = _ALL) -> list[tuple[SitePair, str]]:
+        """Add all branches, or a part; an empty list when one cannot be, which the form then says."""
         try:
-            branches = [branch_arguments(body) for body in self.bodies[:first]]
-            return branches_add(branches=branches, actor=actor, lines=self.lines)
+            branches = [branch_arguments(body) for body in self.bodies[part]]
+            return branches_add(branches=branches, actor=actor, lines=self.lines[part])
         except InvalidInputError as error:
             self.add_table_error(f"Nothing was added: {error}")
             return []

@@ -12,7 +12,7 @@ from nfvportal.portal.alarms.selectors import OPEN_SHOWN, alarm_data, alarm_list
 from nfvportal.portal.alarms.services import KEEP
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.notices.models import Recipient, Silence
-from nfvportal.portal.overview.problems import incidents, problem_of
+from nfvportal.portal.overview.problems import incidents_for, problem_of
 from nfvportal.portal.web.pages.durations import duration_text
 from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
@@ -50,8 +50,7 @@ def index(request: HttpRequest) -> HttpResponse:
     silences = Silence.objects.during(now := timezone.now(), now)
     sites = sites_of(request.user)
     alarms = list(open_alarms(request.user).defer("memory"))
-    # Site-restricted users acknowledge one alarm at a time.
-    groups = incidents(alarms) if sites is None else [[alarm] for alarm in alarms]
+    groups = incidents_for(request.user, alarms)
     visible = within_sites(Site.objects.all(), request.user, "pk").values_list("pk", "name", "title")
     labels = {pk: title or name for pk, name, title in visible}
     shown = {

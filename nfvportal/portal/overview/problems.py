@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from django.urls import reverse
 
+from nfvportal.portal.accounts.access import AnyUser, sites_of
 from nfvportal.portal.alarms.api.serializers import BULK_MAX
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.selectors import AlarmData, alarm_data
@@ -47,6 +48,11 @@ def incidents(alarms: Iterable[Alarm]) -> list[list[Alarm]]:
         cause = f"incident {alarm.incident_id}" if alarm.incident_id else f"alarm {alarm.pk}"
         groups[cause, alarm.taken_by].append(alarm)
     return list(groups.values())
+
+
+def incidents_for(user: AnyUser, alarms: Sequence[Alarm]) -> list[list[Alarm]]:
+    """Return ``incidents``; for a site-restricted user, who acknowledges one alarm at a time, each alarm alone."""
+    return incidents(alarms) if sites_of(user) is None else [[alarm] for alarm in alarms]
 
 
 def problem_of(alarms: Sequence[Alarm], site_labels: Mapping[int, str], username: str) -> Problem:

@@ -16,7 +16,7 @@ from nfvportal.portal.accounts.access import AnyUser, within_sites
 from nfvportal.portal.alarms.selectors import open_alarms
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.overview.contributions import contribution
-from nfvportal.portal.overview.problems import problem_of
+from nfvportal.portal.overview.problems import incidents_for, problem_of
 from nfvportal.portal.overview.site_blocks import checked_panel, panel_block
 from nfvportal.portal.overview.site_status import site_statuses
 from nfvportal.portal.overview.site_tabs import (
@@ -124,11 +124,12 @@ def _state(site: Site, user: AnyUser) -> dict[str, Any]:
     about = Q(site_id=site.pk) | Q(device_id__in=device_ids) | Q(data__sites__contains=[site.pk])
     alarms = list(open_alarms(user).filter(about).defer("memory"))
     (status,) = site_statuses(Site.objects.filter(pk=site.pk), alarms)
-    shown = alarms[:ALARMS_SHOWN]
+    groups = incidents_for(user, alarms)[:ALARMS_SHOWN]
+    shown = [alarm for group in groups for alarm in group]
     labels = {each.pk: str(each) for each in Site.objects.filter(pk__in=[alarm.site_id for alarm in shown])}
     return {
         "status": status,
-        "problems": [problem_of([alarm], labels, user.get_username()) for alarm in shown],
+        "problems": [problem_of(group, labels, user.get_username()) for group in groups],
         "more_alarms": len(alarms) - len(shown),
     }
 

@@ -21,7 +21,7 @@ from nfvportal.portal.notices.models import Silence
 from nfvportal.portal.overview.contributions import contribution, expect
 
 MAX_MARKS, MAX_FINDINGS, MAX_OF_KIND = 300, 60, 100
-# A change counts as just before a finding. Findings begin at full minutes, so it may also lie in their first one.
+# A change counts as just before a finding. If that begins at a full minute, the change may lie in that minute.
 CHANGE_BEFORE, CHANGE_AFTER_S = timedelta(minutes=10), 60
 # A summary is sent after its minute, and one may be late.
 STALE_AFTER_S: Final = 200
@@ -130,13 +130,17 @@ def _changes(site: Site, user: AnyUser, period: Period) -> Iterator[tuple[Mark, 
         yield Mark("Change", line.row.at.timestamp(), text, line.row.get_absolute_url()), details
 
 
+def _may_follow(finding: Finding, change: Mark) -> bool:
+    slack_s = CHANGE_AFTER_S if finding.since_s % 60 == 0 else 0
+    return -slack_s <= finding.since_s - change.at_s <= CHANGE_BEFORE.total_seconds()
+
+
 def _changes_before(
     findings: Sequence[Finding], changes: Sequence[tuple[Mark, list[str]]]
 ) -> Iterator[Finding]:
     """A change alone is no finding. It becomes one if trouble follows."""
     for mark, details in changes:
-        first_s, last_s = mark.at_s - CHANGE_AFTER_S, mark.at_s + CHANGE_BEFORE.total_seconds()
-        if following := [each for each in findings if first_s <= each.since_s <= last_s]:
+        if following := [each for each in findings if _may_follow(each, mark)]:
             first = min(following, key=lambda each: abs(each.since_s - mark.at_s))
             minutes = round((first.since_s - mark.at_s) / 60)
             when = f"{minutes} minute{pluralize(minutes)} later" if minutes > 0 else "Within a minute"

@@ -2,7 +2,7 @@
 
 import { nfTypes } from "../chains/api.js";
 import { choiceControl } from "../chains/controls.js";
-import { labelled } from "../chains/fields.js";
+import { labelled, showErrors } from "../chains/fields.js";
 import { RowList } from "../chains/row_list.js";
 import { objectControl } from "../chains/schema_fields.js";
 import { make } from "../dom.js";
@@ -66,9 +66,11 @@ async function replaceSource() {
   });
   list.show(functionsOf(source.value.trim()), "functions", context);
   source.hidden = true;
-  source.after(list.element);
   source.closest(".field")?.classList.add("field-long");
-  source.closest(".field")?.querySelector(".help")?.replaceChildren("Traffic passes them in this order.");
+  document.getElementById(`${source.id}_helptext`)?.replaceChildren("Traffic passes the functions in this order.");
+  source.after(make("div", { id: "editor" }, list.element));
+  const { errorField, error } = source.dataset;
+  if (errorField && error) showErrors(list.element, [{ field: errorField, words: error }]);
 }
 
 replaceSource();

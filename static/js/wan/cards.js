@@ -75,7 +75,7 @@ function showRiding(card, link) {
   card.ridingKey = key;
   const tags = link.subnets.map((subnet) =>
     make("li", { class: "tag", "data-subnet": subnet.index }, `Subnet ${subnet.index}`, make("span", { class: "number" }, subnet.prefix), subnet.isDefault ? "default" : null));
-  const nothing = ["up", "pausing", "lossy"].includes(link.state) ? "No virtual subnets" : "Subnets rerouted";
+  const nothing = ["down", "hold_down"].includes(link.state) ? "Subnets rerouted" : "No virtual subnets";
   find(".subnets", card).replaceChildren(...(tags.length ? tags : [make("li", { class: "soft small" }, nothing)]));
   const shown = link.subflows.slice(0, SUBFLOWS_SHOWN).map((flow) =>
     make("li", null, make("span", { class: "number" }, `${flow.local} → ${flow.remote}`), flow.isSeparated ? make("span", { class: "soft" }, " (separated)") : null));

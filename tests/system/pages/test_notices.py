@@ -11,7 +11,7 @@ def test_a_recipient_is_added_and_hears_a_test(
     admin_page: Page, watched: WatchedPage, mailbox: Mailbox
 ) -> None:
     watched.open("/alarms/")
-    expect(admin_page.get_by_text("No notification recipient is configured.")).to_be_visible()
+    expect(admin_page.get_by_text("No notification recipient is active.")).to_be_visible()
     admin_page.get_by_role("link", name="Add a recipient").click()
     admin_page.get_by_label("Name", exact=True).fill("On call")
     admin_page.get_by_label("Address", exact=True).fill(mailbox.address)

@@ -21,3 +21,11 @@ def test_functions_are_chosen_and_filled_in(admin_page: Page, watched: WatchedPa
     assert function["type"] == "firewall"
     assert function["params"]["rules"][-1] == {"action": "deny", "services": "tcp:23"}
     assert_all_looks(admin_page, "/slices/add/ with a firewall")
+    admin_page.get_by_label("Name", exact=True).fill("tills")
+    admin_page.get_by_label("Source", exact=True).first.select_option("branch")
+    admin_page.get_by_label("Destination", exact=True).first.select_option("hq")
+    admin_page.get_by_label("Destination prefix").fill("10.2.0.0/24")
+    admin_page.get_by_label("Guaranteed rate").fill("1")
+    admin_page.get_by_label("Action").select_option("")
+    admin_page.get_by_role("button", name="Dry run").click()
+    expect(admin_page.get_by_label("Action")).to_have_attribute("aria-invalid", "true")

@@ -56,6 +56,8 @@ def test_a_rollback_has_a_preview_and_a_record_and_the_pages_name_the_live_versi
     assert (title, lines["Live version"]) == ("Roll back chain edge", (["2"], ["1"]))
     assert lines["Network functions"] == ([rule], [])
     assert "Version 1 is live. The definition on this page is version 2" in client.get("/chains/edge/").text
+    line = client.get("/chains/edge/?part=verdict").text
+    assert (">rolled back<" in line, "ready to apply" in line) == (True, False)
     assert "v2 (v1 is live)" in client.get("/chains/").text
     change = ChangeRecord.objects.last().change_set.get_absolute_url()
     assert "revert/" not in client.get(change).text

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from apps.slices.formats.request import request_parse
+from apps.slices.formats.request import request_parse, request_warnings
 from apps.slices.formats.window import window_of
 from apps.slices.models import Slice
 from nfvportal.common.errors import InvalidInputError
@@ -89,3 +89,11 @@ def test_a_loss_ratio_of_one_has_a_warning(network):
     body = request(loss_ratio=1, latency_ms="0.5 s")
     created = session_client("operator").post("/api/v1/slices/slices/", body, "application/json").json()
     assert (created["latency_ms"], created["plan"]["warnings"]) == (500, [warning])
+
+
+def test_a_firewall_without_an_allow_rule_is_warned_of():
+    def warnings(**params):
+        return request_warnings({"loss_ratio": None, "functions": [{"type": "firewall", "params": params}]})
+
+    assert warnings() == ["The firewall drops all traffic of this slice: it has no allow rule."]
+    assert warnings(rules=[{"action": "allow"}]) == []

@@ -79,6 +79,7 @@ def test_a_file_is_previewed_and_then_added_and_is_pending_on_every_page():
 
 
 def test_a_conflict_names_its_line_and_column():
-    page, _ = add(table=table("10.50.1.0/24", "10.50.1.0/25"), dry_run="on")
+    page, _ = add(table=table("10.50.1.0/24", "10.50.1.0/25", "10.50.1.128/25"), dry_run="on")
     assert "line 3 branch b1: networks: 10.50.1.0/25 overlaps" in page
+    assert page.index("line 4 branch b2: networks") < page.index("LAN interface"), "all errors, at the top"
     assert "virtual_subnets" not in page

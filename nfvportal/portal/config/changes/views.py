@@ -12,6 +12,7 @@ from nfvportal.plugins import Cell
 from nfvportal.portal.accounts.access import Role, has_role, role_required, within_sites
 from nfvportal.portal.config.changes.diffs import Differ, value_text
 from nfvportal.portal.config.changes.fields import label_of
+from nfvportal.portal.config.changes.maintenance import silences
 from nfvportal.portal.config.changes.pages import change_page, object_page, section_or_404
 from nfvportal.portal.config.changes.revert import Revert, RevertForm, may_revert, revert_obstacle
 from nfvportal.portal.config.changes.selectors import (
@@ -112,6 +113,8 @@ def sections(request: HttpRequest) -> HttpResponse:
 def objects(request: HttpRequest, section: str) -> HttpResponse:
     """List the objects of a section."""
     found = section_or_404(section, request)
+    if section == "maintenance_windows":
+        return silences(request)
     listed = [name for name in found.fields if name not in (*found.key, *found.secrets, *found.unrecorded)]
     names = [name for at, name in enumerate(listed) if at < COLUMNS_SHOWN or name == "is_active"]
     lookup, may_write = found.key_lookup or found.key[0], found.may_write(request.user)

@@ -45,6 +45,7 @@ def test_the_alarms_of_an_incident_are_one_entry_with_one_button():
         alarm_make(f"link:{number}", site_id=site.pk, incident=incident)
     client = session_client("operator")
     assert [each.count for each in client.get("/alarms/").context["problems"]] == [2]
+    assert [each.count for each in client.get(site.get_absolute_url()).context["problems"]] == [2]
     SiteLimit.objects.create(user=User.objects.get(), site=site)
     assert [each.count for each in client.get("/alarms/").context["problems"]] == [1, 1]
 
