@@ -117,10 +117,10 @@ def agent_event(type_: str, device: str = "dc-classifier", **data: Any) -> Event
     )
 
 
-def deployed(chain: Chain, plan: Plan | None = None) -> Deployment:
+def deployed(chain: Chain, plan: Plan | None = None, job_id: uuid.UUID | None = None) -> Deployment:
     """Return a live deployment of a plan, with devices that obey at once."""
     plan = plan or plan_of(chain)
-    row = deployment_begin(plan_id=plan.pk, job_id=uuid.uuid4(), actor=None)
+    row = deployment_begin(plan_id=plan.pk, job_id=job_id or uuid.uuid4(), actor=None)
     devices_answer()
     deployment_activate(row)
     devices_answer()

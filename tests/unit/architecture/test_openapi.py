@@ -1,6 +1,5 @@
 """The OpenAPI document: complete, without a warning, and made without a database."""
 
-import re
 from pathlib import Path
 
 import pytest
@@ -8,7 +7,6 @@ import yaml
 from django.core.management import call_command
 
 from nfvportal.plugins.registry import registry
-from tests import CHECKOUT
 from tests.support.routes import routes
 
 UNDESCRIBED = {"/api/v1/schema/", "/api/docs/", "/automation/rules/dry-run/"}
@@ -41,6 +39,4 @@ def test_document_is_complete_and_free_of_warnings_without_a_database(tmp_path: 
         for method, operation in operations.items()
         if operation.get("deprecated")
     }
-    page = (CHECKOUT / "docs/reference/deprecations.md").read_text()
-    assert deprecated == set(re.findall(r"`([A-Z]+ \S+)`", "".join(re.findall(r"(?m)^\|[^|]*", page))))
-    assert document["components"]["schemas"]["Failover"]["properties"]["acknowledged_by"]["deprecated"]
+    assert deprecated == set()

@@ -229,7 +229,7 @@ def test_apply_is_a_job_and_busy_is_a_conflict(client: Client, monkeypatch: pyte
 def test_deployment_carries_prediction_and_measurement(client: Client) -> None:
     row = deployed(runnable())
     answer = client.get(f"{API}/deployments/{row.pk}/").json()
-    assert (answer["status"], answer["told"]["held_packets"], answer["epoch"]) == ("live", 3, 1)
+    assert (answer["status"], answer["switchover"]["held_packets"], answer["epoch"]) == ("live", 3, 1)
     assert answer["path"] == row.chain.path
     assert answer["comparison"]["p50_us"]["predicted"] == row.plan.content["prediction"]["p50_us"]
     assert answer["comparison"]["p50_us"]["measured"] is None

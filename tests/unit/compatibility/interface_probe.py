@@ -33,7 +33,7 @@ PROGRAMS = {
 INTERNAL_VARIABLES = {"NFV_MAKES_LOOPS"}
 # These read no setting and are slow to import, so they stay loaded between the runs of the settings module.
 WITHOUT_SETTINGS = re.compile(
-    r"nfvportal\.(aliases|common|datapath|lib|inputs|linux|"
+    r"nfvportal\.(aliases|common|datapath|"
     r"plugins\.(explain|manifest|overview|schema|site_removal|timeline))\b"
     r"|apps\.\w+\.(engine|declarations)\b"
 )
@@ -286,9 +286,8 @@ def metrics():
     ):
         response = resolve("/metrics").func(request)
         assert response.status_code == 200
-        # Since 0.11.0, the network's metrics are written without a registry.
-        paths = "nfvportal.portal.runtime.health.metrics", "nfvportal.health.metrics"
-        written = getattr(next(filter(None, map(sys.modules.get, paths)), None), "network_families", tuple)()
+        # The network's metrics are written without a registry.
+        written = sys.modules["nfvportal.portal.runtime.health.metrics"].network_families()
         families += [each for each in written if f"# TYPE {each.name}".encode() in response.content]
     found = set()
     for family in families:
@@ -345,10 +344,9 @@ def interface(python_names):
     import django
 
     django.setup()
-    from nfvportal.live.topics import TOPICS
-
     from nfvportal import __version__
     from nfvportal.agent.roles import ROLES
+    from nfvportal.portal.web.live.topics import TOPICS
 
     operations, schemas = rest()
     names = {

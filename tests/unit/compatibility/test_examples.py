@@ -1,4 +1,7 @@
-"""The examples of releases, unchanged from git history, work with today's code. Today's use only documented names."""
+"""The examples of the last release, unchanged from git history, work with today's code.
+
+Today's examples use only documented names.
+"""
 
 import asyncio
 import json
@@ -17,7 +20,7 @@ from nfvportal.portal.config.bundle import bundle_read, files_in
 from nfvportal.portal.config.services import config_apply, config_export
 from tests import CHECKOUT
 from tests.support.nf_packages import Environment
-from tests.system.upgrades.installation import WITH_CONFIGURATION, Installation
+from tests.system.upgrades.installation import Installation
 from tests.unit.compatibility.documented_names import exported_names, imported_names, listed_names
 from tests.unit.compatibility.history import has_release, release_extract
 from tests.unit.compatibility.snapshot import SNAPSHOTS
@@ -29,7 +32,7 @@ def packages_in(examples):
     return [path.parent for path in examples.glob("*/pyproject.toml")]
 
 
-@pytest.fixture(scope="module", params=WITH_CONFIGURATION)
+@pytest.fixture(scope="module", params=["9164936d"])
 def release(request):
     return request.param
 
@@ -109,7 +112,6 @@ def test_an_nf_passes_its_check_and_blocks_some_packets(python, name, params, vi
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", WITH_CONFIGURATION[1:], indirect=True)
 def test_the_dns_filter_passes_its_check(python):
     options = ["--params", '{"domains": ["ads.example"]}', "--packets", "300", "--json"]
     assert json.loads(run(python, "-m", "nfvportal", "nf", "check", "dns_filter", *options))["problems"] == []

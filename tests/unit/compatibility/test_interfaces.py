@@ -14,7 +14,18 @@ from tests.unit.compatibility.snapshot import SNAPSHOTS, interface_of
 
 RELEASES = {path.stem: json.loads(path.read_text()) for path in sorted(SNAPSHOTS.glob("*.json"))}
 # What the last release had only for older programs, and its snapshot cannot mark as deprecated.
-ACCEPTED = {"9164936d": []}
+ACCEPTED = {
+    "9164936d": [
+        "live topic health: removed",
+        "page /alarms/silences/{}/delete/: removed",
+        "page /config/netbox/{}/delete/: removed",
+        "page /wan/gateways/{}/routing/change/: removed",
+        *(
+            f"POST /api/v1/cluster/clusters/{{}}/automatic/ request.repair: value '{value}' removed"
+            for value in ("move the leader", "relay over members", "lead packets around")
+        ),
+    ]
+}
 
 
 @pytest.fixture(scope="module")
@@ -139,8 +150,8 @@ LINK = ("declarations", STATE, "output", "properties", "links", "items", "proper
         (("signatures", "nfvportal.sdk:Client.undo"), REMOVED, "nfvportal.sdk:Client.undo: removed"),
         (("signatures", "nfvportal.sdk.nf:NetworkFunction.params"), REMOVED,
          "nfvportal.sdk.nf:NetworkFunction.params: removed"),
-        (("signatures", "nfvportal.accounts.access:Role.VIEWER"), REMOVED,
-         "nfvportal.accounts.access:Role.VIEWER: removed"),
+        (("signatures", "nfvportal.portal.accounts.access:Role.VIEWER"), REMOVED,
+         "nfvportal.portal.accounts.access:Role.VIEWER: removed"),
         (("signatures", "nfvportal.sdk:Store.get", "arguments"), [],
          "nfvportal.sdk:Store.get argument key: removed or renamed"),
         (("names", "block of base.html", "main"), REMOVED, "block of base.html main: removed"),

@@ -10,7 +10,6 @@ from markdown_it import MarkdownIt
 
 from nfvportal.portal.web.manual import pages
 from nfvportal.portal.web.manual.pages import DOCS_DIR, anchor_of, manual_files, manual_page, manual_search
-from nfvportal.portal.web.manual.views import MOVED
 from tests.support.people import session_client
 
 CHECKOUT = DOCS_DIR.parent
@@ -92,41 +91,6 @@ def test_the_portal_serves_the_manual_and_nothing_else(client):
             assert not re.search(rb"<style|<[^>]* style=", response.content), path
     for path in ("../README.md", "%2e%2e/pyproject.toml", "wan", "missing.md", "%00"):
         assert viewer.get(f"/manual/{path}").status_code == 404, path
-
-
-@pytest.mark.django_db
-@pytest.mark.parametrize(
-    ("path", "anchor"),
-    [
-        ("chains/managed.md", "the-sites-chain"),
-        ("chains/python-nf-reference.md", "action-profile"),
-        ("chains/replies.md", "reply-to-senders"),
-        ("chains/rollout.md", "roll-a-chain-out-to-many-sites"),
-        ("chains/servers.md", "server-failover"),
-        ("cluster/repairs.md", "when-a-repair-fails"),
-        ("cluster/replicated-map.md", "the-raft-backend"),
-        ("deprecations.md", "live-stream"),
-        ("wan/disjoint-paths.md", "disjoint-paths"),
-        ("wan/repairs.md", "automatic-repairs"),
-    ],
-)
-def test_a_page_of_an_earlier_release_leads_to_its_successor(path: str, anchor: str) -> None:
-    response = session_client("viewer").get(f"/manual/{path}", follow=True)
-    assert response.redirect_chain == [(f"/manual/{MOVED[path]}", 301)]
-    assert response.status_code == 200
-    assert f'id="{anchor}"' in response.content.decode()
-
-
-def test_every_section_of_release_0_11_keeps_its_address():
-    argv = ["git", "grep", "--no-line-number", "-E", "^##+ ", "2019441", "--", "docs/*.md"]
-    found = subprocess.run(argv, cwd=CHECKOUT, text=True, capture_output=True, check=True).stdout
-    sections = re.findall(r":docs/(\S+):#+ (.*)", found)
-    assert len(sections) > 400
-    assert [
-        (path, heading)
-        for path, heading in sections
-        if f'id="{anchor_of(heading)}"' not in manual_page(MOVED.get(path, path)).html
-    ] == []
 
 
 def test_rendering_and_search(tmp_path, monkeypatch):

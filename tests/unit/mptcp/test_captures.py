@@ -67,7 +67,7 @@ def test_connections_of_a_capture_have_their_subflows_evidence_and_picture(opera
     assert {flow["a"] for flow in detail["subflows"]} == {"10.1.1.8", "10.1.2.8", "10.1.3.8"}
     assert {evidence["kind"] for evidence in detail["evidence"]} == {"token"}
     assert all(evidence["message"] for evidence in detail["evidence"])
-    figure = operator.get(f"/api/v1/mptcp/connections/{row['id']}/picture/").json()
+    figure = operator.get(f"/api/v1/mptcp/connections/{row['id']}/chart/").json()
     up = [trace for trace in figure["data"] if trace["meta"]["side"] == 0]
     assert len(up) == 3
     heights = sorted(height for trace in up for height in trace["y"])

@@ -13,6 +13,6 @@ def test_a_fully_observed_connection_has_a_coverage_of_exactly_one() -> None:
         wire.data(flow, index * 0.002, (5 << 60) + index * 1000, ack=3 << 60, ssn=1 + index // 2 * 1000)
     (connection,) = wire.run().connections()
     data = connection_json(connection)
-    assert data["coverage"][0] > 1, "the correction for sampling overshoots, although no byte was repeated"
+    assert connection.coverage[0] > 1, "the correction for sampling overshoots, although no byte was repeated"
     assert data["coverage_ratio"] == [1, None]
     assert 0 < data["duplicate_ratio"][0] < 0.005

@@ -38,7 +38,7 @@ LAN_FORMS = (
     "{kind}/add",
     "{kind}/{pk}",
 )
-ALARM_VERBS = ("acknowledge", "unacknowledge", "take", "release")
+ALARM_VERBS = ("acknowledge", "unacknowledge")
 NOTIFICATIONS = {
     "/api/v1/notifications/recipients/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
     "/api/v1/notifications/recipients/{pk}/": {
@@ -67,10 +67,6 @@ HISTORY = {
     "/api/v1/inventory/sites/{pk}/timeline/": READ,
     "/api/v1/search/": READ,
 }
-
-
-def deprecated_notices_path(path: str) -> str:
-    return path.replace("notifications", "notices").replace("maintenance-windows", "silences")
 
 
 REST: dict[str, dict[str, Rule]] = {
@@ -117,10 +113,7 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/netbox/sources/{pk}/apply/": {"POST": Rule(ADMIN, 202)},
     "/api/v1/alarms/": READ,
     "/api/v1/alarms/{pk}/": READ,
-    **{
-        f"/api/v1/alarms/{verb}/": {"POST": Rule(OPERATOR, 400)}
-        for verb in ("acknowledge", "unacknowledge", "hand-over")
-    },
+    **{f"/api/v1/alarms/{verb}/": {"POST": Rule(OPERATOR, 400)} for verb in ("acknowledge", "unacknowledge")},
     **{f"/api/v1/alarms/{{pk}}/{verb}/": {"POST": Rule(OPERATOR)} for verb in ALARM_VERBS},
     "/api/v1/events/": READ,
     "/api/v1/events/{pk}/": READ,
@@ -128,7 +121,6 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/jobs/{pk}/": READ,
     "/api/v1/jobs/{pk}/cancel/": {"POST": Rule(OPERATOR)},
     **NOTIFICATIONS,
-    **{deprecated_notices_path(path): rules for path, rules in NOTIFICATIONS.items()},
     "/api/v1/inventory/sites/": LISTED,
     "/api/v1/inventory/sites/{pk}/": EDITED,
     "/api/v1/inventory/sites/{pk}/removal/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 428)},
@@ -203,8 +195,6 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/chains/form-choices/": READ,
     "/api/v1/chains/check-params/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/chains/steering/": READ,
-    "/api/v1/chains/alarms/": READ,
-    "/api/v1/chains/alarms/{pk}/": READ,
     "/api/v1/chains/chains/{name}/revisions/": READ,
     "/api/v1/chains/chains/{name}/restore/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/chains/chains/{name}/alerts/": READ,
@@ -238,7 +228,6 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/cluster/clusters/{pk}/": EDITED,
     "/api/v1/cluster/clusters/{pk}/gameday/": {"POST": Rule(OPERATOR, 400)},
     "/api/v1/cluster/clusters/{pk}/state/": READ,
-    "/api/v1/cluster/clusters/{pk}/past/": READ,
     "/api/v1/cluster/clusters/{pk}/history/": READ,
     "/api/v1/cluster/clusters/{pk}/what-if/": {"GET": Rule(VIEWER, 400)},
     "/api/v1/cluster/clusters/{pk}/leader/": {"POST": Rule(OPERATOR, 400)},
@@ -266,8 +255,6 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/standbys/{pk}/": EDITED,
     "/api/v1/wan/failover-tests/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
     "/api/v1/wan/failover-tests/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(OPERATOR, 204)},
-    "/api/v1/wan/drills/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
-    "/api/v1/wan/drills/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(OPERATOR, 204)},
     "/api/v1/wan/site-pairs/{pk}/troubleshoot/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
     "/api/v1/wan/links/": READ,
     "/api/v1/wan/links/{pk}/": READ,
@@ -277,7 +264,6 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/map-epochs/{pk}/": READ,
     "/api/v1/wan/failovers/": READ,
     "/api/v1/wan/failovers/{pk}/": READ,
-    "/api/v1/wan/failovers/{pk}/acknowledge/": {"POST": Rule(OPERATOR)},
     "/api/v1/wan/map/": {"GET": Rule(VIEWER), "PUT": Rule(OPERATOR, 428)},
     "/api/v1/wan/samples/": {"GET": Rule(VIEWER, 400)},
     "/api/v1/wan/host-settings/": {"GET": Rule(VIEWER, 404)},
@@ -286,15 +272,11 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/charts/{name}/": READ,
     "/api/v1/mptcp/connections/": READ,
     "/api/v1/mptcp/connections/{pk}/": READ,
-    "/api/v1/mptcp/connections/{pk}/picture/": READ,
     "/api/v1/mptcp/connections/{pk}/paths/": READ,
     "/api/v1/mptcp/connections/{pk}/chart/": READ,
     "/api/v1/mptcp/block-rules/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
     "/api/v1/mptcp/block-rules/{pk}/": READ,
     "/api/v1/mptcp/block-rules/{pk}/unblock/": {"POST": Rule(OPERATOR)},
-    "/api/v1/mptcp/verdicts/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
-    "/api/v1/mptcp/verdicts/{pk}/": READ,
-    "/api/v1/mptcp/verdicts/{pk}/undo/": {"POST": Rule(OPERATOR)},
     "/api/v1/mptcp/subscriptions/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR, 400)},
     "/api/v1/mptcp/subscriptions/{pk}/": {"GET": Rule(OPERATOR), "DELETE": Rule(OPERATOR, 204)},
     "/api/v1/mptcp/subflows/": READ,
@@ -303,9 +285,6 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/mptcp/captures/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
     "/api/v1/mptcp/captures/{pk}/": {"GET": Rule(VIEWER), "DELETE": Rule(OPERATOR, 204)},
     "/api/v1/mptcp/captures/{pk}/accuracy/": {"POST": Rule(OPERATOR, 400)},  # it was not read yet
-    "/api/v1/mptcp/alarms/": READ,
-    "/api/v1/mptcp/alarms/{pk}/": READ,
-    "/api/v1/mptcp/alarms/{pk}/acknowledge/": {"POST": Rule(OPERATOR)},
     "/api/v1/mptcp/accuracy/": READ,
     "/api/v1/mptcp/sensors/": READ,
     "/api/v1/mptcp/sensors/{device}/": {"PUT": Rule(OPERATOR, 400)},
@@ -349,11 +328,9 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/config/netbox/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/config/netbox/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/config/netbox/{pk}/preview/": {"POST": Rule(ADMIN, 302)},
-    "/config/netbox/{pk}/delete/": {"POST": Rule(ADMIN, 302)},
     "/alarms/": READ,
     "/alarms/silences/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR)},
     "/alarms/silences/{pk}/": {"GET": Rule(OPERATOR), "POST": Rule(OPERATOR)},
-    "/alarms/silences/{pk}/delete/": {"POST": Rule(OPERATOR, 302)},
     **{f"/automation/{path}": READ for path in ("", "actions/", "rules/{pk}/")},
     "/automation/rules/add/": READ,
     "/events/": READ,
@@ -385,7 +362,6 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/gateways/{name}/": {"GET": Rule(VIEWER, 404)},
     "/wan/gateways/{name}/change/": {"POST": Rule(ADMIN, 404)},
     "/wan/gateways/{name}/routing/": {"GET": Rule(VIEWER, 404)},
-    "/wan/gateways/{name}/routing/change/": {"POST": Rule(ADMIN, 404)},
     **{
         f"/wan/gateways/{{name}}/{form}/": {"GET": Rule(ADMIN, 404), "POST": Rule(ADMIN, 404)}
         for form in LAN_FORMS
@@ -488,7 +464,7 @@ BY_SITE = {
     ),
     *(
         f"GET /api/v1/wan/{table}/{one}"
-        for table in ("standbys", "drills", "gateway-routing", "bgp-neighbours", *LAN_TABLES)
+        for table in ("standbys", "gateway-routing", "bgp-neighbours", *LAN_TABLES)
         for one in ("", "{pk}/")
     ),
     *(f"{method} /api/v1/wan/failover-tests/" for method in ("GET", "POST")),
@@ -497,19 +473,16 @@ BY_SITE = {
     "GET /api/v1/wan/lan-status/",
     *(f"{method} /api/v1/wan/site-pairs/{{pk}}/troubleshoot/" for method in ("GET", "POST")),
     "GET /wan/pairs/{name}/troubleshoot/",
-    *("POST /api/v1/wan/drills/", "DELETE /api/v1/wan/drills/{pk}/", "GET /wan/gateways/{name}/"),
+    "GET /wan/gateways/{name}/",
     *("GET /api/v1/wan/failovers/{pk}/", "GET /api/v1/wan/site-pairs/export/", "PUT /api/v1/wan/map/"),
-    *(f"GET /api/v1/{app}/alarms/{one}" for app in ("chains", "mptcp") for one in ("", "{pk}/")),
-    *(f"POST /api/v1/{table}/{{pk}}/acknowledge/" for table in ("mptcp/alarms", "wan/failovers")),
     *(f"POST /api/v1/alarms/{{pk}}/{verb}/" for verb in ALARM_VERBS),
     *(
         f"{method} {path}"
         for path, rules in REST.items()
-        if path.startswith(("/api/v1/notifications/maintenance-windows/", "/api/v1/notices/silences/"))
+        if path.startswith("/api/v1/notifications/maintenance-windows/")
         for method in rules
     ),
     *(f"{method} /alarms/silences/{path}" for method in ("GET", "POST") for path in ("", "{pk}/")),
-    "POST /alarms/silences/{pk}/delete/",
     *(
         "GET /api/v1/inventory/devices/{pk}/desired-states/",
         "POST /api/v1/tokens/",

@@ -118,7 +118,7 @@ def test_a_broken_link_to_the_file_stops_the_start(tmp_path):
 
 
 def test_documented_and_released_settings_are_known(start):
-    released = json.loads((CHECKOUT / "tests/unit/compatibility/interfaces/8486d07.json").read_text())
+    released = json.loads((CHECKOUT / "tests/unit/compatibility/interfaces/9164936d.json").read_text())
     start(dict.fromkeys([*released["names"]["key of settings.json"], *map(str.lower, DESCRIBED)], ""))
     assert {name.lower() for name in PORTAL_ENVIRONMENT} == ENVIRONMENT_ONLY
 

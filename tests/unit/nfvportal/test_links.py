@@ -14,7 +14,7 @@ from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.inventory.models import Device, Site
 from tests.support.alarms import alarm_make
 from tests.support.people import session_client
-from tests.unit.nfvportal.changes.test_every_section import fill
+from tests.unit.nfvportal.changes.filled_sections import fill
 
 # Role, whether it is restricted to sites, and staff status.
 USERS = [

@@ -41,7 +41,6 @@ TOPIC_ROLES = {
     "devices": Role.VIEWER,
     "alarms": Role.VIEWER,
     "events": Role.VIEWER,
-    "health": Role.VIEWER,
     "automation": Role.VIEWER,
     "jobs": Role.VIEWER,
     "job": Role.VIEWER,

@@ -67,7 +67,7 @@ from tests.support.consensus import client_make
 from tests.support.demo import failed_event, failover_make
 from tests.support.people import session_client, token_client
 from tests.support.routes import Route, routes
-from tests.unit.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule, deprecated_notices_path
+from tests.unit.nfvportal.route_rules import BY_SITE, CHAIN, DOORS, PAGES, REST, Rule
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 
@@ -136,14 +136,12 @@ def address(pair: SitePair) -> Address:
         "/api/v1/wan/standbys/": Standby.objects.create(
             gateway=SitePair.objects.get().gateway_a, addresses=["lan0=10.1.1.1/24"]
         ),
-        "/api/v1/wan/drills/": Drill.objects.create(
+        "/api/v1/wan/failover-tests/": Drill.objects.create(
             wan_link=WanLink.objects.all()[0], starts_at="2026-01-01T00:00Z", duration_s=5
         ),
         "/api/v1/wan/failovers/": failover_make(),
     }
     ids |= _notices_things() | _lan_things(pair.gateway_a)
-    ids |= {deprecated_notices_path(path): thing for path, thing in ids.items()}
-    ids["/api/v1/wan/failover-tests/"] = ids["/api/v1/wan/drills/"]
     ids["/api/v1/config/runs/"] = ids["/config/runs/"]
     ids["/api/v1/netbox/sources/"] = ids["/config/netbox/"]
     ids["/sites/"] = ids["/api/v1/inventory/sites/"]
@@ -216,7 +214,6 @@ def _chain_things() -> dict[str, Any]:
         "/api/v1/chains/signature-overrides/": override,
         "/chains/suricata/rule-sets/": rule_set,
         "/chains/suricata/overrides/": override,
-        "/api/v1/chains/alarms/": alarm_make(f"chain:{chain.pk}", "chains.slo_missed"),
         "/api/v1/chains/attachment-points/": AttachmentPoint.objects.create(device=box),
         "/chains/classifiers/": box,
         "/api/v1/chains/placements/": placement,
@@ -307,14 +304,12 @@ def _mptcp_things() -> dict[str, Any]:
     subscription = Subscription.objects.create(url="http://127.0.0.1:9/", secret_sealed=seal("secret"))
     change = ChangeLog.objects.create(kind="connection_found", connection=connection, at_s=1.0)
     return {
-        "/api/v1/mptcp/alarms/": alarm_make(f"domain:{domain.pk}", "mptcp.join_flood"),
         "/api/v1/mptcp/connections/": connection,
         "/mptcp/connections/": connection,
         "/api/v1/mptcp/subflows/": subflow,
         "/api/v1/mptcp/captures/": capture,
         "/mptcp/captures/": capture,
         "/api/v1/mptcp/domains/": domain,
-        "/api/v1/mptcp/verdicts/": verdict,
         "/api/v1/mptcp/block-rules/": verdict,
         "/api/v1/mptcp/subscriptions/": subscription,
         "/api/v1/mptcp/changes/": change,
@@ -409,12 +404,7 @@ def test_people_limited_to_sites_see_nothing_of_others(address: Address) -> None
         }
 
     assert seen() == {}
-    for path in (
-        "alarms/{pk}/take",
-        "alarms/{pk}/release",
-        "mptcp/alarms/{pk}/acknowledge",
-        "wan/failovers/{pk}/acknowledge",
-    ):
+    for path in ():
         answer = client.post(address(f"/api/v1/{path}/", client), content_type="application/json")
         assert answer.status_code == 404
     assert (
@@ -529,7 +519,6 @@ class _Ones(dict[str, str]):
     ("method", "path"),
     [
         ("POST", "/api/v1/jobs/{pk}/cancel/"),
-        ("POST", "/api/v1/wan/failovers/{pk}/acknowledge/"),
         ("POST", "/tokens/"),
     ],
 )

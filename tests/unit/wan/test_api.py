@@ -140,12 +140,11 @@ def test_failover_shape_and_filter(client: Client) -> None:
     failover_make("fiber")
     (row,) = _get(client, "failovers/?link=dsl")["results"]
     assert row == {
-        "acknowledged_at_s": None, "acknowledged_by": "",
         "id": failover.pk, "link": "dsl", "direction": "rx", "fault_at_s": at.timestamp(),
         "last_heard_at_s": at.timestamp(), "detected_at_s": at.timestamp(), "acted_at_s": at.timestamp(),
         "detection_ms": 30.0, "action_ms": 2.0,
         "transport_ms": 50.0, "lost_ms": 12.5, "stall_ms": 40.0, "counted_by": "",
-        "is_test": False, "is_drill": False, "moves": [], "reported_by": ["gw-b"],
+        "is_test": False, "moves": [], "reported_by": ["gw-b"],
         "restored_at_s": None,
     }  # fmt: skip
     assert _get(client, f"failovers/{failover.pk}/") == row

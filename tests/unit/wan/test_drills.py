@@ -97,12 +97,10 @@ def test_a_link_that_stays_down_after_its_drill_has_failed() -> None:
     assert not FailoverEvent.objects.get().is_drill
 
 
-@pytest.mark.parametrize("route", ["failover-tests", "drills"])
-def test_the_standard_and_the_deprecated_route_start_and_stop_a_test(route: str) -> None:
-    client, path = token_client("operator", can_write=True), f"/api/v1/wan/{route}/"
+def test_rest_starts_and_stops_a_test() -> None:
+    client, path = token_client("operator", can_write=True), "/api/v1/wan/failover-tests/"
     started = client.post(path, {"link": "dsl"}, content_type="application/json").json()
     assert cut_until_s()
     assert client.delete(f"{path}{started['id']}/").status_code == 204
     (stopped,) = client.get(path).json()["results"]
     assert stopped["message"].startswith("stopped by")
-    assert stopped["words"] == stopped["message"]

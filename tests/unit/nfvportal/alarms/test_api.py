@@ -64,23 +64,6 @@ def test_an_operator_acknowledges_one_or_several_and_another_takes_over() -> Non
     assert users(post(bob, "acknowledge", alarms=ids, previous_user="ann")) == ["bob", ""]
     alarm = post(bob, f"{ids[0]}/unacknowledge")
     assert [step["action"] for step in alarm["history"]] == ["acknowledged", "acknowledged", "unacknowledged"]
-    assert (alarm["message"], alarm["is_active"]) == (alarm["words"], alarm["lasts"])
-    assert users(post(ann, "hand-over", alarms=ids, verb="take")) == ["ann", "ann"]
-
-
-def test_deprecated_routes_take_and_release() -> None:
-    ann, bob = (session_client("operator", name=name) for name in ("ann", "bob"))
-    path = f"/api/v1/alarms/{alarm_make().pk}/"
-
-    def holder(client: Client, verb: str, **body: str) -> str:
-        answer = client.post(f"{path}{verb}/", body, content_type="application/json")
-        return str(answer.json()["taken_by"])
-
-    assert holder(ann, "take") == "ann"
-    assert [step["what"] for step in ann.get(path).json()["history"]] == ["taken"]
-    assert holder(ann, "release") == ""
-    assert holder(ann, "take") == holder(bob, "take") == holder(bob, "release") == "ann"
-    assert holder(bob, "take", taken_from="ann") == "bob"
 
 
 @pytest_asyncio.fixture

@@ -60,13 +60,13 @@ def test_opens_and_closes_by_itself_and_says_so(clock: Clock) -> None:
     clock.pass_(30)
     state = alarms_snapshot(None, "alarms")  # type: ignore[arg-type]
     [alarm], [] = state["open"], state["closed"]
-    assert (alarm["page"], alarm["lasts"], alarm["count"]) == ("/things/7/dsl/", True, 1)
+    assert (alarm["page"], alarm["is_active"], alarm["count"]) == ("/things/7/dsl/", True, 1)
     services.alarm_clear(kind="test.down", key="thing:7")
     assert alarm_list(state="open").exists()
     clock.pass_(60)
     state = alarms_snapshot(None, "alarms")  # type: ignore[arg-type]
     [], [alarm] = state["open"], state["closed"]
-    assert [step["what"] for step in alarm["history"]] == ["opened", "closed"]
+    assert [step["action"] for step in alarm["history"]] == ["opened", "closed"]
     types = Event.objects.order_by("id").values_list("type", flat=True)
     assert list(types) == ["alarms.opened", "alarms.closed"]
 

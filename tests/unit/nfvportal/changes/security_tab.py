@@ -1,5 +1,7 @@
 """A shop with guests, for the tests of its Security tab."""
 
+import uuid
+
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, DeploymentRequest
@@ -53,7 +55,9 @@ def live(name, *nfs, **fields):
 
 def deploy_requested():
     for request in DeploymentRequest.objects.all():
-        deployed(request.chain)
+        request.job_id = uuid.uuid4()
+        request.save()
+        deployed(request.chain, job_id=request.job_id)
         request.delete()
 
 

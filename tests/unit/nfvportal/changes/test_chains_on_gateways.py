@@ -252,7 +252,7 @@ def test_a_sites_past_has_its_chains_for_those_who_may_see_chains(admin, attache
     )
     local = restricted("admin", "shop")
     for path, text in (
-        ("/config/changes/?site=shop", "firewall, rules: action deny; proto tcp"),
+        ("/config/changes/?site=shop", "firewall, rules: action deny; protocol tcp"),
         (f"/sites/{attached.site_id}/history/", "Chain edge, version 1, deployed"),
     ):
         assert text in admin.get(path).text

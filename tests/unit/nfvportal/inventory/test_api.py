@@ -8,7 +8,7 @@ from django.test import Client
 
 from apps.wan.models import SitePair
 from nfvportal.portal.inventory.desired_states import desired_state_applied, device_reconcile
-from nfvportal.portal.inventory.models import Device, DeviceMark, Link, Site
+from nfvportal.portal.inventory.models import Device, Link, Site
 from nfvportal.portal.inventory.services import device_authenticate
 from tests.support.people import token_client
 
@@ -132,45 +132,19 @@ def test_desired_states_say_how_far_the_device_is(client: Client) -> None:
     path = f"{API}/devices/{device.pk}/desired-states/"
     device_reconcile(device.pk)
     (answer,) = client.get(path).json()
-    assert (answer["role"], answer["word"], answer["reason"]) == (
-        "wan.gateway", "silent", "its agent never connected"
+    assert (answer["role"], answer["apply_state"], answer["reason"]) == (
+        "wan.gateway", "offline", "its agent never connected"
     )  # fmt: skip
-    assert answer["apply_state"] == "offline"
     assert "spec" not in answer, "it holds the probes' key"
     Device.objects.update(status="online")
-    assert client.get(path).json()[0]["word"] == "waiting"
+    assert client.get(path).json()[0]["apply_state"] == "applying"
     desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=False, error="no")
     (answer,) = client.get(path).json()
-    assert (answer["apply_state"], answer["word"], answer["reason"]) == ("failed", "refused", "no")
+    assert (answer["apply_state"], answer["reason"]) == ("failed", "no")
     desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=True, error=None)
-    assert client.get(path).json()[0]["word"] == "applied"
+    assert client.get(path).json()[0]["apply_state"] == "applied"
 
 
-def test_an_enrolment_command_is_returned_under_both_names(client: Client) -> None:
+def test_an_enrolment_command_is_returned(client: Client) -> None:
     result = client.post(f"{API}/devices/{Device.objects.get(name='gw-b').pk}/join/").json()
     assert result["command"].startswith("curl -fsS http://testserver/join/")
-    assert result["line"] == result["command"]
-
-
-def test_desired_states_keep_their_deprecated_fields(client: Client) -> None:
-    device = Device.objects.get(name="gw-b")
-    device_reconcile(device.pk)
-
-    def seen() -> tuple[object, ...]:
-        (row,) = client.get(f"{API}/devices/{device.pk}/desired-states/").json()
-        was_reported = row["applied_at"] is not None
-        return (
-            row["applied_revision"],
-            row["applied_ok"],
-            row["applied_error"],
-            was_reported,
-            row["is_converged"],
-        )
-
-    assert seen() == (None, None, "", False, False)
-    desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=False, error="no")
-    assert seen() == (1, False, "no", True, False)
-    desired_state_applied(device_id=device.pk, role="wan.gateway", revision=1, ok=True, error=None)
-    assert seen() == (1, True, "", True, True)
-    DeviceMark.objects.create(device_id=device.pk)
-    assert seen() == (1, True, "", True, False), "a change has not been computed yet"

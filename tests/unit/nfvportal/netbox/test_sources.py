@@ -134,7 +134,7 @@ def test_page_applies_what_it_previewed(netbox):
     assert "&lt;b&gt;PDU&lt;/b&gt; at Porto" in preview
     netbox.tables["circuits/circuits"][0]["commit_rate"] = 1
     assert "7 created" in browser.post(path, follow=True).text
-    browser.post(f"{page}delete/")
+    browser.post(page, {"delete": ""})
     assert (Source.objects.count(), Link.objects.get().capacity_bps) == (0, 50_000_000)
 
 
@@ -175,9 +175,3 @@ def test_failed_import_has_an_alarm(source, netbox, remedy):
     work()
     schedule_sweep()
     assert open_alarms() == []
-
-
-def test_a_script_may_post_the_former_field_names(netbox):
-    form = {"name": "main", "url": netbox.url, "api_token": V1_TOKEN, "roles": "router = gateway"}
-    session_client("admin").post("/config/netbox/", form)
-    assert Source.objects.values_list("token", "roles").get() == (V1_TOKEN, {"router": "gateway"})

@@ -103,7 +103,13 @@ def test_a_bad_window_is_ignored_with_an_alarm(admin, fields, cause):
     assert cause in alarms("notices.window_ignored")[0]
     assert cause in admin.get("/alarms/silences/").text
     site = Site.objects.create(name="ulm")
-    for page in ("/", "/alarms/", f"/sites/{site.pk}/timeline/", "/wan/report/", "/api/v1/notices/silences/"):
+    for page in (
+        "/",
+        "/alarms/",
+        f"/sites/{site.pk}/timeline/",
+        "/wan/report/",
+        "/api/v1/notifications/maintenance-windows/",
+    ):
         assert admin.get(page, follow=True).status_code == 200, page
     bad.delete()
     tasks.check()

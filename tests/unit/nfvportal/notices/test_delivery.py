@@ -87,7 +87,6 @@ def test_webhook_is_signed(listener: Listener) -> None:
     assert headers["X-Nfvportal-Signature"] == signature(SECRET, headers["X-Nfvportal-Timestamp"], body)
     told = json.loads(body)
     assert (told["id"], told["event"], told["affected"]) == (notice.pk, "opened", ["Köln", "Ulm"])
-    assert (told["what"], told["felt_by"]) == ("opened", ["Köln", "Ulm"]), "deprecated names"
 
 
 @pytest.mark.slow

@@ -87,15 +87,15 @@ def test_the_only_site_of_a_recipient_is_not_deleted_since_it_would_hear_of_all(
     assert list(recipient.sites.all()) == [ulm]
 
 
-@pytest.mark.parametrize(
-    ("url", "name"), [(URL, "only_unacknowledged"), ("/api/v1/notices/recipients/", "only_untaken")]
-)
-def test_escalation_is_set_by_either_name(url: str, name: str) -> None:
+def test_escalation_is_set() -> None:
     recipient = Recipient.objects.create(name="noc", address=MAIL)
     changed = session_client("admin").patch(
-        f"{url}{recipient.pk}/", {name: True}, content_type="application/json", headers={"If-Match": "*"}
+        f"{URL}{recipient.pk}/",
+        {"only_unacknowledged": True},
+        content_type="application/json",
+        headers={"If-Match": "*"},
     )
-    assert changed.json()["only_unacknowledged"] is changed.json()["only_untaken"] is True
+    assert changed.json()["only_unacknowledged"] is Recipient.objects.get().only_untaken is True
 
 
 def test_silences_end_after_they_start() -> None:
@@ -117,19 +117,21 @@ def test_operators_plan_maintenance_for_their_sites_alone() -> None:
         assert client.post("/alarms/silences/", body | site).status_code == 200, "the form says why not"
     for name in (None, "bonn"):
         answer = client.post(
-            "/api/v1/notices/silences/", body | {"site": name}, content_type="application/json"
+            "/api/v1/notifications/maintenance-windows/",
+            body | {"site": name},
+            content_type="application/json",
         )
         assert "must be one of the sites that your account is restricted to" in answer.content.decode()
-    assert client.post("/alarms/silences/", body | {"site": ulm.pk, "kinds": ["wan"]}).status_code == 302
+    assert client.post("/alarms/silences/", body | {"site": "ulm", "kinds": ["wan"]}).status_code == 302
     silence = Silence.objects.get()
     assert (silence.site, silence.kinds, silence.created_by) == (ulm, ["wan"], "otto")
     path = f"/alarms/silences/{silence.pk}/"
     client.post(path, body | {"site": "ulm", "reason": "old router"})
     assert "old router (ulm)" in client.get("/alarms/silences/").content.decode()
     Silence.objects.update(site=bonn)
-    assert client.post(f"{path}delete/").status_code == 404
+    assert client.post(path, {"delete": ""}).status_code == 404
     Silence.objects.update(site=ulm)
-    assert client.post(f"{path}delete/").status_code == 302
+    assert client.post(path, {"delete": ""}).status_code == 302
     actions = AuditEntry.objects.order_by("id").values_list("action", flat=True)
     assert list(actions) == [f"notices.silence_{verb}" for verb in ("create", "update", "delete")]
 

@@ -63,7 +63,6 @@ def install(folder):
         ignore=shutil.ignore_patterns("__pycache__"),
     )
     shutil.copytree(CHECKOUT / "nfvportal/common", folder / "nfvportal/common")
-    shutil.copy(CHECKOUT / "nfvportal/aliases.py", folder / "nfvportal")
     (folder / "apps/demo").mkdir(parents=True)
     for package in ("nfvportal", "nfvportal/datapath", "apps", "apps/demo"):
         (folder / package / "__init__.py").touch()
