@@ -2,9 +2,9 @@
 
 import base64
 import json
-import os
 import secrets
 
+from nfvportal.agent.files import replace_json
 from nfvportal.environment.paths import Paths
 from nfvportal.server.errors import SuperviseError
 
@@ -27,11 +27,5 @@ def keys_ensure(paths: Paths) -> dict[str, str]:
         "secret_key": secrets.token_urlsafe(50),
         "field_keys": base64.urlsafe_b64encode(secrets.token_bytes(32)).decode(),
     }
-    fresh = paths.secrets.with_suffix(".new")
-    fd = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(fd, "w") as file:
-        json.dump(made, file)
-        file.flush()
-        os.fsync(file.fileno())
-    fresh.rename(paths.secrets)
+    replace_json(paths.secrets, made)
     return made

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from nfvportal import __version__
+from nfvportal.agent.files import replace_json
 from nfvportal.common.layout import COMMAND, IMPORT_ROOT
 from nfvportal.environment.paths import Paths
 from nfvportal.plugins.registry import registry
@@ -216,10 +217,7 @@ class Portal:
             "pids": {child.spec.name: child.pid for child in self.supervisor.children},
         }
         if content != self._written:
-            fresh = self.paths.instance.with_suffix(".new")
-            fresh.write_text(json.dumps(content, indent=1))
-            fresh.chmod(0o600)
-            fresh.rename(self.paths.instance)
+            replace_json(self.paths.instance, content)
             self._written = content
 
     def check(self) -> None:

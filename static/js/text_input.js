@@ -1,17 +1,15 @@
 // Reads files and JSON in the browser by the rules of the server's readers (nfvportal/common/inputs).
 
-/** The text of a UTF-8, UTF-16 or Windows-1252 file. Throws an Error that names the cause for any other file. */
+/** The text of a UTF-8 file, or of UTF-16 with a byte order mark. Throws an Error that names the cause for any other file. */
 export async function fileText(file, maxBytes) {
   if (file.size > maxBytes) throw new Error(`is too large: must be at most ${maxBytes.toLocaleString("en")} bytes`);
   const bytes = new Uint8Array(await file.arrayBuffer());
   const [first, second] = bytes;
   let encoding = "utf-8";
-  if ((first === 0xff && second === 0xfe) || (first && second === 0)) encoding = "utf-16le";
-  if ((first === 0xfe && second === 0xff) || (first === 0 && second)) encoding = "utf-16be";
-  let text = new TextDecoder(encoding).decode(bytes);
-  // Only a file without any valid multi-byte character is Windows-1252; otherwise it mixes encodings.
-  if (encoding === "utf-8" && !/[^\0-\x7f\ufffd]/.test(text)) text = new TextDecoder("windows-1252").decode(bytes);
-  if (/[\0\ufffd]/.test(text)) throw new Error(`is not a text file in one encoding; save it as UTF-8`);
+  if (first === 0xff && second === 0xfe) encoding = "utf-16le";
+  if (first === 0xfe && second === 0xff) encoding = "utf-16be";
+  const text = new TextDecoder(encoding).decode(bytes);
+  if (/[\0\ufffd]/.test(text)) throw new Error("is not a text file in UTF-8; save it as UTF-8");
   return text;
 }
 

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from apps.chains.events import PLACEMENT_KINDS
@@ -31,7 +30,6 @@ class TermsSerializer(serializers.Serializer[Any]):
     copies = serializers.FloatField()
 
 
-@extend_schema_serializer(deprecate_fields=["refused", "witness"])
 class PlacementRowSerializer(serializers.Serializer[ChainPlacement]):
     """Summary of a placement."""
 
@@ -41,14 +39,12 @@ class PlacementRowSerializer(serializers.Serializer[ChainPlacement]):
     is_optimal = serializers.BooleanField()
     admitted = serializers.IntegerField()
     rejected = serializers.IntegerField()
-    refused = serializers.IntegerField()
     terms = TermsSerializer(allow_null=True)
     bounds = TermsSerializer(allow_null=True)
     gaps = TermsSerializer(allow_null=True)
     moved_buckets = serializers.IntegerField()
     kept_buckets = serializers.IntegerField()
     message = serializers.CharField()
-    witness = serializers.CharField()
     previous = serializers.IntegerField(allow_null=True)
     took_s = serializers.FloatField()
     created_at = serializers.DateTimeField()
@@ -103,7 +99,6 @@ class PlacedChainSerializer(serializers.Serializer[Any]):
     nfs = serializers.ListField(child=serializers.DictField())
 
 
-@extend_schema_serializer(deprecate_fields=["witness"])
 class RefusedChainSerializer(serializers.Serializer[Any]):
     """A rejected chain and the reason."""
 
@@ -113,22 +108,18 @@ class RefusedChainSerializer(serializers.Serializer[Any]):
     slo_p99_us = serializers.FloatField(allow_null=True)
     reason = serializers.ChoiceField(choices=REFUSALS)
     message = serializers.CharField()
-    witness = serializers.CharField()
 
 
-@extend_schema_serializer(deprecate_fields=["asked", "refused", "witness"])
 class PlacementSerializer(PlacementRowSerializer):
     """A placement with its assignments. If no server is available, ``message`` explains that."""
 
     rejected = RefusedChainSerializer(many=True)  # type: ignore[assignment]  # a count in lists
-    refused = RefusedChainSerializer(many=True)  # type: ignore[assignment]  # a count in lists
     chains = PlacedChainSerializer(many=True, required=False)
     instances = PlacedInstanceSerializer(many=True, required=False)
     servers = PlacedServerSerializer(many=True, required=False)
     buckets = serializers.IntegerField(required=False)
     constants = serializers.DictField(child=serializers.FloatField(), required=False)
     request = serializers.DictField()
-    asked = serializers.DictField()
     reason = serializers.CharField(required=False)
 
     def to_representation(self, instance: ChainPlacement) -> dict[str, Any]:

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from apps.chains.engine.nfs.settings import PROTOCOLS
@@ -293,7 +292,6 @@ class PlanAskSerializer(StrictSerializer):
     placement = serializers.IntegerField(required=False, min_value=1, max_value=2**31 - 1)
 
 
-@extend_schema_serializer(deprecate_fields=["replies_meet", "witness"])
 class PlanSerializer(serializers.Serializer[Plan]):
     """A plan (``kind`` plan) with its proof, or why there is none (``kind`` infeasible)."""
 
@@ -319,12 +317,10 @@ class PlanSerializer(serializers.Serializer[Plan]):
     slo_p99_us = serializers.FloatField(required=False, allow_null=True)
     reason = serializers.CharField(required=False, help_text="capacity, link, slo or split")
     message = serializers.CharField(required=False, help_text="why no plan is feasible")
-    witness = serializers.CharField(required=False)
     best = serializers.DictField(required=False, allow_null=True)
     overlaps = serializers.ListField(
         child=serializers.CharField(), help_text="conflicts with the matches and NAT ports of live chains"
     )
-    replies_meet = serializers.ListField(child=serializers.CharField(), required=False)
     return_nfs = serializers.ListField(
         child=serializers.CharField(),
         required=False,
@@ -340,7 +336,6 @@ class PlanSerializer(serializers.Serializer[Plan]):
         return {**plan_data(instance), "overlaps": overlaps_of(instance)}
 
 
-@extend_schema_serializer(deprecate_fields=["witness"])
 class PlanRowSerializer(serializers.Serializer[Plan]):
     """A plan in a list."""
 
@@ -355,7 +350,6 @@ class PlanRowSerializer(serializers.Serializer[Plan]):
     p99_us = serializers.FloatField(allow_null=True)
     sequential_p99_us = serializers.FloatField(allow_null=True)
     message = serializers.CharField()
-    witness = serializers.CharField()
 
     def to_representation(self, instance: Plan) -> dict[str, Any]:
         """Return a plan without graph and pairs."""

@@ -1,9 +1,9 @@
-"""Adds the standard names of deprecated JSON fields. Stored plans and placements hold only the deprecated ones."""
+"""The names that REST and the pages give to the planner's fields."""
 
 from collections.abc import Mapping
 from typing import Any, Final
 
-# TABLE: deprecated name -> standard name; see ``docs/reference/deprecations.md``.
+# TABLE: the planner's name -> the public one.
 STANDARD_NAMES: Final = {
     "witness": "message",
     "replies_meet": "return_nfs",
@@ -13,10 +13,10 @@ STANDARD_NAMES: Final = {
 
 
 def with_standard_names(data: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a plan or placement with each deprecated field repeated under its standard name.
+    """Return a plan or placement with the public names.
 
     >>> with_standard_names({"witness": "too slow", "best": {"replies_meet": []}})
-    {'witness': 'too slow', 'best': {'replies_meet': [], 'return_nfs': []}, 'message': 'too slow'}
+    {'message': 'too slow', 'best': {'return_nfs': []}}
     """
     best = {"best": with_standard_names(data["best"])} if data.get("best") else {}
-    return {**data, **best, **{new: data[old] for old, new in STANDARD_NAMES.items() if old in data}}
+    return {STANDARD_NAMES.get(name, name): value for name, value in data.items()} | best

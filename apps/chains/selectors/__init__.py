@@ -239,14 +239,12 @@ def placement_summary(row: ChainPlacement) -> dict[str, Any]:
         "is_optimal": content.get("is_optimal", False),
         "admitted": row.admitted_count,
         "rejected": row.refused_count,
-        "refused": row.refused_count,
         "terms": content.get("terms"),
         "bounds": content.get("bounds"),
         "gaps": content.get("gaps"),
         "moved_buckets": row.moved_buckets,
         "kept_buckets": content.get("kept_buckets", 0),
         "message": content.get("witness", ""),
-        "witness": content.get("witness", ""),
         "previous": row.previous_id,
         "took_s": row.took_s,
         "created_at": row.created_at.isoformat(),
@@ -257,8 +255,10 @@ def placement_summary(row: ChainPlacement) -> dict[str, Any]:
 def placement_data(row: ChainPlacement) -> dict[str, Any]:
     """Return a placement with who is where, and how that differs from the one before."""
     rejected = [with_standard_names(chain) for chain in row.content.get("refused", [])]
-    return with_standard_names(
-        {**row.content, **placement_summary(row), "refused": rejected, "asked": row.asked}
+    return (
+        with_standard_names(row.content)
+        | placement_summary(row)
+        | {"rejected": rejected, "request": row.asked}
     )
 
 
@@ -277,7 +277,6 @@ def plan_summary(row: Plan) -> dict[str, Any]:
         "p99_us": content["prediction"]["p99_us"] if row.is_feasible else None,
         "sequential_p99_us": content["sequential"]["p99_us"] if row.is_feasible else None,
         "message": content.get("witness", ""),
-        "witness": content.get("witness", ""),
     }
 
 

@@ -5,7 +5,7 @@ Each function raises ``InvalidInputError``, which names the field.
 
 import re
 from collections.abc import Callable, Iterable
-from ipaddress import IPv4Address, IPv4Interface, ip_network
+from ipaddress import IPv4Address, IPv4Interface, ip_address, ip_network
 from typing import Any
 
 from django.db.models import Q
@@ -124,7 +124,10 @@ def settings_clean(row: LanSettings) -> None:
     row.domain = values.parse_domain("domain", row.domain)
     row.name_servers = _each("name_servers", row.name_servers, parse_unicast, MAX_NAME_SERVERS)
     row.forwarded_domains = _each(
-        "forwarded_domains", row.forwarded_domains, values.parse_forwarded_domain, MAX_DOMAINS
+        "forwarded_domains",
+        _one_server_each(row.forwarded_domains),
+        values.parse_forwarded_domain,
+        MAX_DOMAINS,
     )
     row.connection_helpers = _each("connection_helpers", row.connection_helpers, _helper, 2 * len(HELPERS))
     row.blocked_hosts = _each("blocked_hosts", row.blocked_hosts, parse_host, MAX_BLOCKED)
@@ -150,6 +153,8 @@ def policy_clean(row: ZonePolicy) -> None:
     """Check a zone policy. A rule may name a network that only some of its sites have."""
     lines, rules = [], list[ZoneRule]()
     for text in list_of("rules", row.rules, 0, MAX_RULES, "rules"):
+        if _is_blank(text):
+            continue
         if is_comment(text):
             lines.append(text_of("rules", " ".join(text.split()), 200))
             continue
@@ -170,6 +175,36 @@ def policy_clean(row: ZonePolicy) -> None:
     row.rules = lines
 
 
+def _is_blank(line: object) -> bool:
+    return isinstance(line, str) and not line.strip()
+
+
+def _one_server_each(value: Any) -> Any:
+    """Repeat a domain for each of its servers.
+
+    >>> _one_server_each(["a.example=10.0.0.1, 10.0.0.2 b.example = 10.0.0.3"])
+    ['a.example=10.0.0.1', 'a.example=10.0.0.2', 'b.example=10.0.0.3']
+    """
+    items = [value] if isinstance(value, str) else value
+    if not isinstance(items, list) or not all(isinstance(item, str) for item in items):
+        return value
+    words, domain = [], ""
+    for item in (item for item in items if not is_comment(item)):
+        for word in list_items(re.sub(r" ?= ?", "=", item)):
+            if "=" in word:
+                domain = word.partition("=")[0]
+            words.append(f"{domain}={word}" if domain and _is_address(word) else word)
+    return words
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
+
+
 def _exception(field: str, item: object) -> str:
     return parse_inbound(field, [str(item).lower()])[0].to_json()
 
@@ -177,7 +212,7 @@ def _exception(field: str, item: object) -> str:
 def _each(field: str, value: object, parse: Callable[[str, object], str], most: int) -> list[str]:
     """Return the different items of a list; a single text is a list of one."""
     listed = list_of(field, [value] if isinstance(value, str) else value or [], 0, most)
-    listed = [item for item in listed if not is_comment(item)]
+    listed = [item for item in listed if not (is_comment(item) or _is_blank(item))]
     if parse is not check_option:  # its values contain commas
         words = [word for item in listed for word in list_items(re.sub(r" ?= ?", "=", str(item))) or [item]]
         listed = list_of(field, words, 0, most)

@@ -41,14 +41,14 @@ class Table:
     separator: str
 
 
-def table_content(data: bytes, source: str) -> TableContent:
+def table_content(data: bytes, source: str, encoding: str = "") -> TableContent:
     """Return an uploaded file as ``read_table`` takes it.
 
     Raises:
         InvalidInputError: the file is too large, or is neither text nor a workbook.
     """
     check_size(len(data), source, MAX_TABLE_BYTES)
-    return data if is_workbook(data) else decode(data, source, MAX_TABLE_BYTES)
+    return data if is_workbook(data) else decode(data, source, MAX_TABLE_BYTES, encoding)
 
 
 def read_table(

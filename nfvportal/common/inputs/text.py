@@ -1,4 +1,4 @@
-"""Decodes text files in the encodings that editors and spreadsheets write."""
+"""Decodes text files. The encoding is never guessed: a wrong guess would silently change names."""
 
 import codecs
 import re
@@ -39,10 +39,10 @@ _BINARY_FORMATS: Final = (
     (rb"SQLite format 3\x00", "an SQLite database; export a table with sqlite3 -csv -header"),
     (rb"\x89PNG|\xff\xd8\xff|GIF8[79]a", "an image, but a text file is expected here"),
 )
-_UTF8_CHARACTER: Final = re.compile(rb"[\xc2-\xc5][\x80-\xbf]|\xe2[\x80-\x82][\x80-\xbf]")
-# Any bytes decode as Windows-1252, so other code pages are recognised by their result: unassigned characters, a long
-# run of accented letters (Cyrillic, Greek, CJK), or a symbol inside a word (Mac Roman, DOS, Central European).
-_OTHER_CODE_PAGE: Final = re.compile("\ufffd|[À-ÿ]{4}|[a-z][ŠŽŸ]|[A-Za-z][‚ƒ„†‡ˆ‰Ÿ³¹¿¾][a-z]")
+
+
+class UnknownEncodingError(InvalidInputError):
+    """The bytes are not text in the encoding that applies, so the user must name another."""
 
 
 def place(source: str, line: int | None = None, field: str = "") -> str:
@@ -81,52 +81,40 @@ def read_text(path: Path, max_bytes: int = MAX_TEXT_BYTES) -> str:
     return decode(read_bytes(path, max_bytes), str(path), max_bytes)
 
 
-def decode(data: bytes, source: str, max_bytes: int = MAX_TEXT_BYTES) -> str:
-    """Return the text of a UTF-8, UTF-16, UTF-32 or Windows-1252 file, without its byte order mark.
+def decode(
+    data: bytes, source: str, max_bytes: int = MAX_TEXT_BYTES, encoding: str = "", errors: str = "strict"
+) -> str:
+    """Return the text of a file, without its byte order mark. Line endings are kept.
 
-    Line endings are kept. ``source`` names the input in errors.
+    Args:
+        source: names the input in errors.
+        encoding: the one that the user declared; by default, UTF-8. A byte order mark overrides it.
+        errors: as for ``bytes.decode``.
 
     Raises:
-        InvalidInputError: the input is too large, is not text, or has another or a mixed encoding.
+        InvalidInputError: the input is too large, or is not text in that encoding.
     """
     check_size(len(data), source, max_bytes)
     for signature, description in _BINARY_FORMATS:
         if re.match(signature, data, re.DOTALL):
             raise InvalidInputError(source, f"is {description}")
-    encoding = _unicode_encoding(data)
+    encoding = next((name for mark, name in _BYTE_ORDER_MARKS if data.startswith(mark)), encoding or "UTF-8")
     try:
-        text = data.decode(encoding or "UTF-8")
-    except UnicodeDecodeError as error:
-        if encoding or _UTF8_CHARACTER.search(data):
-            line = _line_after(data[: error.start].decode(error.encoding, "replace"))
-            cause = f"is not valid {encoding or 'UTF-8'}: the file is damaged or mixes encodings"
-            raise InvalidInputError(place(source, line), f"{cause}; save it as UTF-8") from error
-        text = _decode_windows_1252(data, source)
+        text = data.decode(encoding, errors)
+    except LookupError as error:
+        raise InvalidInputError(source, f"has the unknown charset {encoding}") from error
+    except UnicodeError as error:
+        before = (
+            data[: error.start].decode(encoding, "replace") if isinstance(error, UnicodeDecodeError) else ""
+        )
+        cause = f"is not valid {encoding}, and its encoding cannot be known from its bytes; save it as UTF-8"
+        raise UnknownEncodingError(place(source, _line_after(before)), cause) from error
     if (position := text.find("\x00")) >= 0:
-        raise InvalidInputError(
-            place(source, _line_after(text[:position])), "contains a NUL byte: this is not a text file"
+        cause = (
+            "contains a NUL byte: it is not text, or is UTF-16 without a byte order mark; save it as UTF-8"
         )
+        raise UnknownEncodingError(place(source, _line_after(text[:position])), cause)
     return text.lstrip("\ufeff")
-
-
-def _unicode_encoding(data: bytes) -> str:
-    """Return the encoding that a byte order mark or the zero bytes of UTF-16 indicate, if any."""
-    for mark, encoding in _BYTE_ORDER_MARKS:
-        if data.startswith(mark):
-            return encoding
-    if re.match(rb"(?:[\t-~]\x00){2}", data):
-        return "UTF-16-LE"
-    return "UTF-16-BE" if re.match(rb"(?:\x00[\t-~]){2}", data) else ""
-
-
-def _decode_windows_1252(data: bytes, source: str) -> str:
-    text = data.decode("cp1252", "replace")
-    if "\x00" not in text and (found := _OTHER_CODE_PAGE.search(text)):
-        raise InvalidInputError(
-            place(source, _line_after(text[: found.start()])),
-            "is not UTF-8, UTF-16 or Windows-1252 text; save the file as UTF-8",
-        )
-    return text
 
 
 def _line_after(text: str) -> int:

@@ -109,4 +109,5 @@ def _text_of(content: bytes) -> str:
         expanded = open_expanded(io.BytesIO(content), settings.MAX_LIST_BYTES).readall()
     except DamagedStreamError as error:
         raise InvalidInputError("", "it is damaged or incomplete") from error
-    return decode(expanded, "", settings.MAX_LIST_BYTES)
+    # Public lists have comments in any encoding. An entry with such bytes is skipped, and counted as invalid.
+    return decode(expanded, "", settings.MAX_LIST_BYTES, errors="replace")

@@ -142,7 +142,7 @@ def test_typed_json_and_chosen_files(page: Page) -> None:
     assert outcome("parseJson(arg)", '{"a": {"a": "{\\"a\\":"}, "b": "a"}') == {"a": {"a": '{"a":'}, "b": "a"}
     assert outcome("parseJson(arg)", '{"a": {},\n"a": 2}') == '"a" is given twice, in lines 1 and 2'
     read = 'fileText(new File([new Uint8Array(arg)], "f.yml"), 100)'
-    for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"):
+    for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         assert outcome(read, list("title: Köln".encode(encoding))) == "title: Köln"
     assert "not a text file" in outcome(read, list("ö".encode() + b"\xf6"))
     assert "at most 100 bytes" in outcome(read, [65] * 101)

@@ -134,7 +134,7 @@ REMOVED_FIELDS = {
     "acknowledged_at_s", "acknowledged_by", "alarms", "applied_at", "applied_error", "applied_ok", "applied_revision",
     "at_work", "automatic", "coverage_ab", "coverage_ba", "fallback_words", "heals_itself", "is_converged", "is_drill",
     "lasts", "only_untaken", "refuses", "says", "sentence", "taken_at_s", "taken_by", "told", "told_at_s", "verdicts",
-    "what", "word", "words", "worked_at_s", "worked_by",
+    "what", "word", "words", "worked_at_s", "worked_by", "witness", "replies_meet", "refused", "asked",
 }  # fmt: skip
 
 

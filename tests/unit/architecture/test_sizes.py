@@ -1,4 +1,4 @@
-"""Functions and files stay small enough to read."""
+"""Functions stay small enough to read."""
 
 import ast
 from collections.abc import Iterator
@@ -8,8 +8,8 @@ import pytest
 
 from tests import CHECKOUT
 
-FILE_LIMIT = 600
-FUNCTION_LIMIT = 70
+# Statements, not lines: a limit on lines rewards packed code.
+MAX_STATEMENTS = 65
 FORBIDDEN_NAMES = {"utils", "helpers", "common", "core", "manager", "misc"}
 
 
@@ -20,23 +20,14 @@ def _sources() -> Iterator[Path]:
                 yield path
 
 
-def test_files_are_short() -> None:
-    long = {
-        str(path.relative_to(CHECKOUT)): count
-        for path in _sources()
-        if (count := len(path.read_text().splitlines())) > FILE_LIMIT
-    }
-    assert long == {}
-
-
 @pytest.mark.slow
 def test_functions_are_short() -> None:
     long = {
-        f"{path.relative_to(CHECKOUT)}:{node.name}": (node.end_lineno or node.lineno) - node.lineno + 1
+        f"{path.relative_to(CHECKOUT)}:{node.name}": count
         for path in _sources()
         for node in ast.walk(ast.parse(path.read_text()))
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
-        and (node.end_lineno or node.lineno) - node.lineno + 1 > FUNCTION_LIMIT
+        and (count := sum(isinstance(each, ast.stmt) for each in ast.walk(node))) > MAX_STATEMENTS
     }
     assert long == {}
 

@@ -44,14 +44,14 @@ def test_a_placement_is_a_job_and_stored_once(client: Client) -> None:
     result = Job.objects.get().result
     assert result is not None
     placement = client.get(f"{API}{result['placement']}/").json()
-    assert (placement["kind"], placement["admitted"], placement["refused"]) == ("placement", 2, [])
+    assert (placement["kind"], placement["admitted"], placement["rejected"]) == ("placement", 2, [])
     one = {row["name"]: row for row in placement["chains"]}["one"]
     assert one["p99_us"] <= one["slo_p99_us"] == 20_000
     assert sum(share["buckets"] for share in one["nfs"][0]["shares"]) == placement["buckets"] == 256
-    assert placement["asked"]["instance_cores"] == 0.5
+    assert placement["request"]["instance_cores"] == 0.5
     assert placement["bounds"]["missed"] == placement["terms"]["missed"] == 0
     (row,) = client.get(API).json()["results"]
-    assert (row["id"], row["admitted"], row["refused"]) == (placement["id"], 2, 0)
+    assert (row["id"], row["admitted"], row["rejected"]) == (placement["id"], 2, 0)
     assert Event.objects.filter(type="chains.placement_ready").count() == 1
 
 
@@ -101,7 +101,7 @@ def test_chains_that_stay_keep_their_cores(client: Client) -> None:
     assert sum(row["cores"] for row in placement["servers"]) < 12
     everything = placement_make(ask=PlacementAsk()).content
     assert sum(row["cores"] for row in everything["servers"]) == 12
-    assert {row["name"] for row in everything["chains"]} | {row["name"] for row in everything["refused"]} == {
+    assert {row["name"] for row in everything["chains"]} | {row["name"] for row in everything["rejected"]} == {
         "live", "fresh",
     }  # fmt: skip
 
@@ -113,7 +113,7 @@ def test_without_servers_there_is_none(client: Client) -> None:
     assert (row.is_feasible, row.admitted_count, row.refused_count) == (False, 0, 1)
     answer = client.get(f"{API}{row.pk}/").json()
     assert answer["kind"] == "infeasible"
-    assert answer["message"] == answer["witness"] == "No chain server is available."
+    assert answer["message"] == "No chain server is available."
     assert client.get(API).json()["results"][0]["terms"] is None
 
 

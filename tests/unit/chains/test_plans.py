@@ -66,11 +66,11 @@ def test_what_if_plans_on_the_servers_that_are_named(client: Client) -> None:
 def test_infeasible_comes_with_its_witness(client: Client) -> None:
     answer = post(client, "chains/what-if/", chain_body(slo_p99_ms=0.01))
     assert (answer["kind"], answer["reason"], answer["best"]["kind"]) == ("infeasible", "slo", "plan")
-    assert answer["witness"]
+    assert answer["message"]
     Device.objects.update(roles=[])
     nowhere = post(client, "chains/what-if/", chain_body())
     assert (nowhere["reason"], "No chain server" in nowhere["message"]) == ("capacity", True)
-    assert nowhere["witness"] == nowhere["message"]
+    assert nowhere["message"]
 
 
 def test_plan_is_a_job_and_kept_with_its_constants(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:

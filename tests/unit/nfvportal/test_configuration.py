@@ -53,7 +53,7 @@ def test_a_missing_comma_stops_a_command(tmp_path):
     assert "after the value in line 4" in done.stderr
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_values_as_administrators_write_them(start, encoding):
     text = """{\r
         "_comment": "Zürich", "NFV_PROFILE": "Production", "log_level": "warning", "debug": "off",\r

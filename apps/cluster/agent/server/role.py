@@ -18,6 +18,7 @@ from apps.cluster.agent.server.raft_backend import RaftBackend
 from apps.cluster.agent.server.snapshots import Snapshots
 from apps.cluster.agent.server.spec import ServerSpec, Status, parse_server_spec
 from nfvportal.agent.backoff import Backoff
+from nfvportal.agent.files import replace_bytes
 from nfvportal.agent.role import RoleContext
 
 logger = logging.getLogger(__name__)
@@ -162,8 +163,6 @@ class _Supervisor:
         self._folder.mkdir(mode=0o700, exist_ok=True)
         certificates = {name: text.encode() for name, text in spec.certificates.items()}
         for name, content in (certificates | self._backend.files(spec)).items():
-            path, temporary = self._folder / name, self._folder / f"{name}.new"
+            path = self._folder / name
             if not path.exists() or path.read_bytes() != content:
-                temporary.touch(mode=0o600)
-                temporary.write_bytes(content)
-                temporary.replace(path)
+                replace_bytes(path, content)

@@ -24,6 +24,7 @@ from apps.cluster.agent.server.etcd_admin import EtcdAdmin
 from apps.cluster.agent.server.old_etcd_revision import revision_raise
 from apps.cluster.agent.server.process import FULL_BELOW_BYTES
 from apps.cluster.agent.server.spec import ServerSpec
+from nfvportal.agent.files import replace_json
 from nfvportal.datapath.linux.commands import run_command
 
 logger = logging.getLogger(__name__)
@@ -129,7 +130,7 @@ class Snapshots:
                 file.flush()
                 os.fsync(file.fileno())
             notes = {"password": spec.secret, "request": spec.snapshot_request}
-            path.with_suffix(".json").write_text(json.dumps(notes))
+            replace_json(path.with_suffix(".json"), notes)
             draft.replace(path)
             for old in [one for one in self._files() if one != path][: 1 - spec.snapshots_kept or None]:
                 old.unlink()

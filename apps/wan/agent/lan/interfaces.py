@@ -51,9 +51,9 @@ class LanInterfaces:
         links, held = _read()
         missing = [place for place in addresses if place not in held]
         # Before they exist, or a crash would leave them without an owner.
-        self._store(
-            record, (vlans | wanted_vlans - links.keys()) & wanted_vlans, (owned & {*addresses}) | {*missing}
-        )
+        kept_vlans, new_vlans = vlans & wanted_vlans, wanted_vlans - links.keys()
+        kept_addresses = owned.intersection(addresses)
+        self._store(record, kept_vlans | new_vlans, kept_addresses.union(missing))
         problems = {network.name: _ensure_link(network, links) for network in networks}
         links, _ = _read()
         for place in self._announced:

@@ -130,7 +130,7 @@ def _started(request: Request, action: RunAction) -> Response:
         )
     prune, force = (parse_flag(name, request.query_params.get(name, "false")) for name in ("prune", "force"))
     digest = text_filter(request, "digest", 64)
-    text = decode(request.body, "body", DOCUMENT_MAX_BYTES)
+    text = decode(request.body, "body", DOCUMENT_MAX_BYTES, request.encoding or "")
     if not text.strip():
         raise InvalidInputError("body", "must be a YAML or JSON document")
     assert isinstance(request.user, User)

@@ -152,7 +152,7 @@ class TableAdmin(TypedFieldsAdmin, WholeAdmin):
         table, (content, source), is_dry_run = self.csv_table, form.table_input, form.cleaned_data["dry_run"]
         assert isinstance(request.user, User)
         row_count = len(table_read(table, content, source).rows)
-        if row_count > MAX_ROWS_IN_REQUEST and (form.cleaned_data["kept"] or not is_dry_run):
+        if row_count > MAX_ROWS_IN_REQUEST and ("_confirmed" in request.POST or not is_dry_run):
             job = import_start(
                 table=table, content=content, source=source, is_dry_run=is_dry_run, user=request.user
             )

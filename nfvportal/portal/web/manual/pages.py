@@ -19,7 +19,6 @@ from nfvportal.common.layout import RESOURCE_DIR
 
 DOCS_DIR: Final = RESOURCE_DIR / "docs"
 INDEX: Final = "README.md"
-RELATED: Final = "Related pages"
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,21 +68,9 @@ def _rendered(path: str, source: str) -> ManualPage:
             token.attrSet("id", anchor_of(headings[-1]))
         token.attrs.pop("style", None)  # a table column's alignment; the CSP forbids inline styles
         _unlink_outside(token.children or (), posixpath.dirname(path))
-    _keep_moved_anchors(tokens, headings)
     html = markdown.renderer.render(tokens, markdown.options, {})
     html = html.replace("<table>", '<div class="table-box" tabindex="0"><table>')
     return ManualPage(path, headings[0] if headings else path, html.replace("</table>", "</table></div>"))
-
-
-def _keep_moved_anchors(tokens: Sequence[Token], headings: Sequence[str]) -> None:
-    """Let the former address of a section lead to the link to it, under the closing heading ``RELATED``."""
-    is_related, taken = False, set(map(anchor_of, headings))
-    for token in tokens:
-        is_related |= token.content == RELATED
-        for child in token.children or ():
-            anchor = str(child.attrs.get("href", "")).partition("#")[2]
-            if is_related and anchor and anchor not in taken:
-                child.attrSet("id", anchor)
 
 
 def _unlink_outside(inline: Sequence[Token], folder: str) -> None:

@@ -12,6 +12,7 @@ from django.utils.text import slugify
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.tables import MAX_TABLE_BYTES, TableContent, table_content
+from nfvportal.common.inputs.text import UnknownEncodingError
 from nfvportal.common.inputs.values import MAX_PORT, format_rate, parse_mac, parse_port, parse_rate
 
 
@@ -77,6 +78,24 @@ class MacField(forms.CharField):
 
 
 TABLE_KEPT_S = 3600
+ENCODINGS = {
+    "": "UTF-8",
+    "windows-1252": "Western European (Windows-1252)",
+    "windows-1250": "Central European (Windows-1250)",
+    "windows-1251": "Cyrillic (Windows-1251)",
+    "windows-1253": "Greek (Windows-1253)",
+    "windows-1254": "Turkish (Windows-1254)",
+    "windows-1255": "Hebrew (Windows-1255)",
+    "windows-1256": "Arabic (Windows-1256)",
+    "windows-1257": "Baltic (Windows-1257)",
+    "cp932": "Japanese (Shift JIS)",
+    "gb18030": "Simplified Chinese (GB 18030)",
+    "cp950": "Traditional Chinese (Big5)",
+    "cp949": "Korean (Windows-949)",
+    "mac-roman": "Western European (Mac)",
+    "cp850": "Western European (DOS)",
+    "utf-16-le": "UTF-16",
+}
 
 
 class TableInput(NamedTuple):
@@ -84,6 +103,12 @@ class TableInput(NamedTuple):
 
     content: TableContent
     source: str
+
+
+def _kept(data: bytes, source: str) -> str:
+    key = secrets.token_hex()
+    cache.set(f"table:{key}", (data, source), TABLE_KEPT_S)
+    return key
 
 
 class TableForm(forms.Form):
@@ -97,36 +122,44 @@ class TableForm(forms.Form):
         widget=forms.Textarea(attrs={"rows": 5, "spellcheck": "false"}),
         help_text="CSV text, or cells copied from a spreadsheet, with the header row.",
     )
+    encoding = forms.ChoiceField(required=False, choices=ENCODINGS, help_text="Of a CSV file.")
     kept = forms.CharField(required=False, widget=forms.HiddenInput)
     table_input: TableInput
+    # The value of ``kept`` for an upload that waits for its encoding.
+    undecoded = ""
 
     def keep(self) -> str:
         """Store the table for its confirmation, as a browser cannot send a file again; return the value of ``kept``."""
-        key = secrets.token_hex()
-        cache.set(f"table:{key}", tuple(self.table_input), TABLE_KEPT_S)
-        return key
-
-    def clean_file(self) -> TableInput | None:
-        """Return the decoded upload."""
-        upload = self.cleaned_data["file"]
-        if upload is None:
-            return None
-        with _as_validation_error():
-            return TableInput(table_content(upload.read(MAX_TABLE_BYTES + 1), upload.name), upload.name)
+        content, source = self.table_input
+        return _kept(content.encode() if isinstance(content, str) else content, source)
 
     def clean(self) -> dict[str, Any]:
-        """Require exactly one of file and text."""
-        if key := self.cleaned_data.get("kept"):
-            if kept := cache.get(f"table:{slugify(key)}"):
-                self.table_input = TableInput(*kept)
-            else:
-                self.add_error("file", "The preview has expired. Choose the file or paste the table again.")
-        elif not self.errors:
-            upload, text = self.cleaned_data["file"], self.cleaned_data["table"]
-            if bool(upload) == bool(text.strip()):
-                self.add_error("file", f"Choose a file or paste a table{', not both' if upload else ''}.")
-            self.table_input = upload or TableInput(text, "")
+        """Require exactly one of file and text, or else a file that was kept."""
+        if self.errors:
+            return self.cleaned_data
+        upload, text, key = (self.cleaned_data[name] for name in ("file", "table", "kept"))
+        if upload and text.strip():
+            self.add_error("file", "Choose a file or paste a table, not both.")
+        elif upload:
+            self._read(upload.read(MAX_TABLE_BYTES + 1), upload.name)
+        elif text.strip():
+            self.table_input = TableInput(text, "")
+        elif not key:
+            self.add_error("file", "Choose a file or paste a table.")
+        elif kept := cache.get(f"table:{slugify(key)}"):
+            self._read(*kept)
+        else:
+            self.add_error("file", "The preview has expired. Choose the file or paste the table again.")
         return self.cleaned_data
+
+    def _read(self, data: bytes, source: str) -> None:
+        try:
+            self.table_input = TableInput(table_content(data, source, self.cleaned_data["encoding"]), source)
+        except UnknownEncodingError as error:
+            self.undecoded = _kept(data, source)
+            self.add_error("encoding", f"{error}, or choose its encoding here. The file is kept.")
+        except InvalidInputError as error:
+            self.add_error("file", str(error))
 
     def add_table_error(self, message: str) -> None:
         """Show an error in the table at the field that supplied it."""

@@ -30,10 +30,7 @@ class BoundedJSONParser(JSONParser):
             ParseError: the body is blank.
         """
         data = stream.read()
-        try:
-            text = data.decode((parser_context or {}).get("encoding") or "utf-8").lstrip("\ufeff")
-        except (UnicodeError, LookupError):
-            text = decode(data, "body", len(data))
+        text = decode(data, "body", len(data), (parser_context or {}).get("encoding") or "")
         try:
             value = json.loads(text, object_pairs_hook=_unique, parse_constant=_reject)
         except (ValueError, RecursionError) as error:

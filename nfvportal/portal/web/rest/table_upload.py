@@ -18,8 +18,6 @@ from nfvportal.portal.web.rest.strict import StrictSerializer
 _FILE_MEDIA_TYPES: Final = ("text/csv", "text/tab-separated-values", XLSX_MEDIA_TYPE)
 # Clients also label tables with these, and the content decides anyway.
 _GENERIC_MEDIA_TYPES: Final = ("text/plain", "application/vnd.ms-excel", "application/octet-stream")
-# Clients declare these by default, whatever the file contains.
-_DETECTED_CHARSETS: Final = ("utf-8", "utf8", "us-ascii", "iso-8859-1", "latin1", "windows-1252", "utf-16")
 
 
 class _FileParser(BaseParser):
@@ -29,14 +27,8 @@ class _FileParser(BaseParser):
         self, stream: IO[Any], media_type: str | None = None, parser_context: Mapping[str, Any] | None = None
     ) -> Any:
         """Return the body's ``TableContent``."""
-        data = stream.read(MAX_TABLE_BYTES + 1)
-        charset = (parser_context or {}).get("encoding", "utf-8").lower()
-        if charset in _DETECTED_CHARSETS or len(data) > MAX_TABLE_BYTES:
-            return table_content(data, "body")
-        try:
-            return table_content(data.decode(charset).encode(), "body")
-        except (LookupError, UnicodeError) as error:
-            raise InvalidInputError("body", f"is not text in the declared charset {charset}") from error
+        charset = (parser_context or {}).get("encoding", "")
+        return table_content(stream.read(MAX_TABLE_BYTES + 1), "body", charset)
 
 
 class TableFileSerializer(StrictSerializer):
@@ -82,4 +74,4 @@ def uploaded_table(
     form = form_class(data=data)
     form.is_valid(raise_exception=True)
     upload = form.validated_data["file"]
-    return table_content(upload.read(MAX_TABLE_BYTES + 1), upload.name), upload.name
+    return table_content(upload.read(MAX_TABLE_BYTES + 1), upload.name, upload.charset or ""), upload.name

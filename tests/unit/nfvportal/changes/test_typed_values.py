@@ -7,6 +7,7 @@ from apps.slices.formats.request import request_parse, single_matches
 from apps.wan.engine.reservation_spec import parse_matches
 from nfvportal.portal.config.services import config_diff
 from nfvportal.portal.web.rest.strict import StrictSerializer
+from tests.support.configuration import apply, exported
 from tests.unit.wan.shop_lan import CAMERA, GUESTS, add, lan_of
 
 OBJECTS = {
@@ -94,3 +95,14 @@ def test_slices_and_reservations_take_lists_of_ports():
         {"destination_ports": "443"},
     ]
     assert [each.remote_ports for each in parse_matches("", [{"remote_ports": "80,443"}])] == ["80", "443"]
+
+
+def test_blank_lines_and_several_servers_of_a_domain_are_ordinary_input(admin):
+    settings = {"gateway": "shop-gw", "forwarded_domains": ["corp.example.com=10.20.0.53,10.20.0.54", ""]}
+    policy = {"name": "spaced", "rules": ["deny any to internet tcp:25", "", " ", "deny any to any tcp:23"]}
+    apply({"wan.lan_settings": [settings], "wan.zone_policies": [policy]})
+    assert exported("wan.lan_settings")[0]["forwarded_domains"] == [
+        "corp.example.com=10.20.0.53",
+        "corp.example.com=10.20.0.54",
+    ]
+    assert len(exported("wan.zone_policies")[0]["rules"]) == 2

@@ -46,7 +46,7 @@ def test_scalars(text, value):
 
 @pytest.mark.parametrize("text", [YAML, json.dumps(VALUE, indent="\t", ensure_ascii=False)])
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_encodings_and_line_endings(text, newline, encoding):
     document = read_document(text.replace("\n", newline).encode(encoding))
     assert document.value == VALUE

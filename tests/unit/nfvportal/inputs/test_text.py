@@ -10,21 +10,26 @@ from nfvportal.common.inputs.text import decode, read_text
 TEXT = "name,title\r\nms,Münster Süd – 5 €\r\n"
 
 
-@pytest.mark.parametrize(
-    "encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "cp1252"]
-)
-def test_encodings(encoding):
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
+def test_utf_8_and_byte_order_marks_need_no_declaration(encoding):
     assert decode(TEXT.encode(encoding), "a.csv") == TEXT
+
+
+@pytest.mark.parametrize(
+    ("name", "encoding"),
+    [("Plzeň", "cp1250"), ("Győr", "cp1250"), ("Уфа", "cp1251"), ("Köln", "cp1252"), ("Köln", "utf-16-le")],
+)
+def test_another_encoding_is_never_guessed(name, encoding):
+    with pytest.raises(InvalidInputError, match=r"a\.csv line 1: .*save it as UTF-8"):
+        decode(name.encode(encoding), "a.csv")
+    assert decode(name.encode(encoding), "a.csv", encoding=encoding) == name
+    assert decode(name.encode("utf-8-sig"), "a.csv", encoding=encoding) == name
 
 
 @pytest.mark.parametrize(
     ("data", "message"),
     [
-        ("name\nKöln\n".encode() + "Süd\n".encode("cp1252"), "a.csv line 3: .*mixes encodings"),
-        ("name\nМосква".encode("cp1251"), "a.csv line 2: .*save the file as UTF-8"),
-        ("name\nMünster".encode("mac-roman"), "line 2: .*save the file as UTF-8"),
-        ("name\nMünster".encode("cp850"), "line 2: .*save the file as UTF-8"),
-        ("name\nWrocław".encode("cp1250"), "line 2: .*save the file as UTF-8"),
+        ("name\nKöln\n".encode() + "Süd\n".encode("cp1252"), "a.csv line 3: is not valid UTF-8"),
         (b"name\na\x00", "line 2: contains a NUL"),
         (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", r"\.xls\).*save a table as \.xlsx or CSV"),
         (b"PK\x03\x04" + bytes(26) + b"mimetypeapplication/vnd.oasis.opendocument", r"\.ods"),

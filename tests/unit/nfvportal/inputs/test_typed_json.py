@@ -12,9 +12,16 @@ from nfvportal.portal.web.rest.parsers import BoundedJSONParser
 DUPLICATE = '{"a": {"b": 1,\n"b": 2}}'
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_a_body_may_have_any_encoding_of_an_editor(encoding):
     assert BoundedJSONParser().parse(io.BytesIO('{"a": "Köln"}'.encode(encoding))) == {"a": "Köln"}
+
+
+def test_a_body_in_a_code_page_needs_its_charset():
+    body = '{"a": "Köln"}'.encode("cp1252")
+    assert BoundedJSONParser().parse(io.BytesIO(body), None, {"encoding": "cp1252"}) == {"a": "Köln"}
+    with pytest.raises(InvalidInputError, match="is not valid UTF-8"):
+        BoundedJSONParser().parse(io.BytesIO(body))
 
 
 def test_a_body_with_a_duplicate_key_is_rejected():

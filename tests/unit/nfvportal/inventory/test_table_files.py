@@ -1,6 +1,7 @@
 """Files as users save them, imported through the admin and REST; exports; typed values in forms and REST."""
 
 import html
+import json
 import re
 from datetime import date
 from decimal import Decimal
@@ -76,15 +77,16 @@ def feed(request):
 
     def send(case):
         table, data = case.partition("-")[0], (CASES / f"{case}.csv").read_bytes()
+        encoding = "windows-1252" * ("1252" in case)
         if request.param == "admin":
-            form = {"file": SimpleUploadedFile(f"{case}.csv", data)}
+            form = {"file": SimpleUploadedFile(f"{case}.csv", data), "encoding": encoding}
             page = request.getfixturevalue("admin").post(f"/admin/inventory/{table[:-1]}/import/", form)
             return html.unescape(page.content.decode())
-        is_json = request.param == "json"
-        body = ({"csv": data.decode("cp1252")}, "application/json") if is_json else (data, "text/csv")
-        return finished(
-            request.getfixturevalue("api").post(f"/api/v1/inventory/{table}/import/", *body)
-        ).error
+        body, kind = data, f"text/csv; charset={encoding or 'utf-8'}"
+        if request.param == "json":
+            body, kind = json.dumps({"csv": data.decode("cp1252")}), "application/json"
+        api = request.getfixturevalue("api")
+        return finished(api.generic("POST", f"/api/v1/inventory/{table}/import/", body, kind)).error
 
     return send
 
@@ -262,3 +264,15 @@ def test_admin_fields_accept_units_and_mac_notations(admin):
     )
     assert Interface.objects.get(name="e").mac == "aa:bb:cc:00:00:05"
     assert "lyon-gw:e<" in admin.get("/admin/inventory/interface/?q=aabb.cc00.0005").content.decode()
+
+
+def test_the_form_asks_for_an_encoding_and_keeps_the_upload(admin):
+    url = "/admin/inventory/site/import/"
+    file = SimpleUploadedFile("s.csv", "name,title\nplzen,Plzeň".encode("cp1250"))
+    asked = admin.post(url, {"file": file, "dry_run": "on"})
+    assert "s.csv line 2: is not valid UTF-8" in asked.text
+    (kept,) = re.findall(r'name="kept" value="(\w+)"', asked.text)
+    preview = admin.post(url, {"kept": kept, "encoding": "windows-1250", "dry_run": "on"})
+    assert "<td>Plzeň</td>" in preview.text
+    admin.post(url, {"kept": preview.context["kept"], "_confirmed": preview.context["digest"]})
+    assert Site.objects.get(name="plzen").title == "Plzeň"
