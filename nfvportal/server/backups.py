@@ -8,6 +8,7 @@ import gzip
 import io
 import json
 import os
+import re
 import shutil
 import subprocess
 import tarfile
@@ -22,6 +23,7 @@ from django.conf import settings
 from django.db import connection
 from psycopg2.extensions import make_dsn
 
+from nfvportal import __version__
 from nfvportal.environment.paths import Paths
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.web.rest.outages import FULL_BYTES
@@ -31,6 +33,8 @@ from nfvportal.server.postgres_clients import Client, client_for
 KEYS: Final = "secrets.json"
 SETTINGS: Final = "settings.json"
 DATABASE: Final = "database.sql"
+# The release that wrote the backup. Those before 0.13.0 have no such member.
+VERSION: Final = "version"
 # A backup fails rather than fill a disk that PostgreSQL may need.
 FREE_MIN_BYTES: Final = 2 * FULL_BYTES
 _CHUNK_BYTES: Final = 1 << 20
@@ -85,7 +89,7 @@ def backup_write(target: IO[bytes], paths: Paths, database_url: str) -> None:
         tempfile.TemporaryFile(dir=paths.state) as spool,
         tarfile.open(fileobj=target, mode="w:gz", compresslevel=6) as archive,
     ):
-        files = {KEYS: _keys_in_use(paths)}
+        files = {VERSION: __version__.encode(), KEYS: _keys_in_use(paths)}
         if paths.settings.exists():
             files[SETTINGS] = paths.settings.read_bytes()
         for name, content in files.items():
@@ -140,7 +144,7 @@ def backup_check(source: IO[bytes]) -> None:
     """Read a whole backup: its checksum must match, and it must have keys and a complete dump.
 
     Raises:
-        SuperviseError: it is damaged, or no backup.
+        SuperviseError: it is damaged, no backup, or from a later release.
     """
     problem = "The file is not a complete nfvportal backup"
     tails = {}
@@ -155,10 +159,19 @@ def backup_check(source: IO[bytes]) -> None:
             plain.seek(0, os.SEEK_END)  # gzip compares the checksum there
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError) as error:
         raise SuperviseError(f"{problem}: {error}") from error
+    written_by = tails.get(VERSION, b"").decode(errors="replace")
+    if _release_of(written_by) > _release_of(__version__):
+        raise SuperviseError(
+            f"The backup is from nfvportal {written_by}, and this is {__version__}. Install that release to restore it."
+        )
     if not tails.get(KEYS):
         raise SuperviseError(f"{problem}: it has no {KEYS}")
     if _DUMP_END not in tails.get(DATABASE, b""):
         raise SuperviseError(f"{problem}: {DATABASE} is missing or truncated")
+
+
+def _release_of(version: str) -> list[int]:
+    return [int(part) for part in re.findall(r"[0-9]+", version)[:3]]
 
 
 def backup_read(source: IO[bytes], paths: Paths, database_url: str) -> None:

@@ -101,7 +101,7 @@ def test_chains_that_stay_keep_their_cores(client: Client) -> None:
     assert sum(row["cores"] for row in placement["servers"]) < 12
     everything = placement_make(ask=PlacementAsk()).content
     assert sum(row["cores"] for row in everything["servers"]) == 12
-    assert {row["name"] for row in everything["chains"]} | {row["name"] for row in everything["rejected"]} == {
+    assert {row["name"] for row in everything["chains"]} | {row["name"] for row in everything["refused"]} == {
         "live", "fresh",
     }  # fmt: skip
 

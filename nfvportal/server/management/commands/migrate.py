@@ -4,17 +4,30 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from django.apps import apps
 from django.core.management.base import CommandError, CommandParser
 from django.core.management.commands import migrate
 from django.db import connection
 from django.db.migrations import Migration
-from django.db.migrations.recorder import MigrationRecorder
+from django.db.migrations.loader import MigrationLoader
 
+from nfvportal import __version__
 from nfvportal.portal.inventory.desired_states import reconciling_paused
 from nfvportal.portal.runtime.servers.models import Backup
 from nfvportal.portal.runtime.servers.start import preparing_alone
 from nfvportal.server.automatic_backups import backup_add, backup_record
 from nfvportal.server.errors import SuperviseError
+
+
+def _check_not_newer(loader: MigrationLoader) -> None:
+    """This release would misread the tables of a later one, and drop what it does not know."""
+    ours = {each.label for each in apps.get_app_configs() if each.name.startswith(("nfvportal.", "apps."))}
+    unknown = loader.applied_migrations.keys() - loader.disk_migrations.keys()
+    if later := sorted(f"{app}.{name}" for app, name in unknown if app in ours):
+        raise CommandError(
+            f"The database is from a later release than {__version__}: it has the migration {later[-1]}. "
+            "Install that release again, or restore the backup from before the upgrade."
+        )
 
 
 class Command(migrate.Command):
@@ -34,7 +47,9 @@ class Command(migrate.Command):
             preparing_alone(lambda: self.stderr.write("Waiting for another server or a backup.")),
             ExitStack() as self._until_migrated,
         ):
-            self._is_in_use = bool(MigrationRecorder(connection).applied_migrations())
+            loader = MigrationLoader(connection)
+            _check_not_newer(loader)
+            self._is_in_use = bool(loader.applied_migrations)
             super().handle(*args, **options)
             if self._backup and Backup._meta.db_table in connection.introspection.table_names():
                 backup_record(self._backup, Backup.Kind.MIGRATION)
