@@ -60,7 +60,7 @@ def site_add(request: HttpRequest) -> HttpResponse:
     gateways = list(ranked[:MAX_GATEWAYS_OFFERED])
     is_first = not gateways or "headquarters" in request.GET
     kind = FirstSiteForm if is_first else BranchForm
-    is_table = "table" in request.POST or "kept" in request.POST
+    is_table = "table" in request.POST or bool(request.POST.get("kept"))
     many = BranchTableForm(request.POST, request.FILES) if is_table else BranchTableForm()
     form = page_form(request, lambda data: kind(gateways, None if many.is_bound else data))
     preview: dict[str, Any] = {}

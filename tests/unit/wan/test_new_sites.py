@@ -178,6 +178,10 @@ def test_a_branch_is_no_headquarters_and_the_endpoints_follow_the_choice(admin, 
     assert (form["name"].value(), form.errors) == ("typed", {})
 
 
+def test_a_script_may_send_the_empty_fields_of_the_table_form_along(admin, branch):
+    assert add(admin, **branch, kept="", dry_run="on")[1]
+
+
 def test_a_port_is_one_uplink(admin, branch):
     assert "eth1 is listed twice" in add(admin, **branch, internet_links="eth1 50, eth1 20")[0]
     add(admin, **branch, internet_links="eth1 50", internet_end="wan0")
