@@ -259,7 +259,7 @@ def answer_lines(answer: FileAnswer) -> Iterator[str]:
                 if evidence["subflow"] == flow["id"]
             )
     for alarm in data["alarms"]:
-        yield f"alarm: {alarm['words']}"
+        yield f"alarm: {alarm['message']}"
     numbers = data["statistics"]
     yield ""
     yield (

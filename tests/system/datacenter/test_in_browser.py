@@ -168,7 +168,7 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
     page = admin_page
     watched.open("/chains/new/")
     draw(page, live_chain, "100")
-    save_and_apply(page, "key: secret", "default: allow")
+    save_and_apply(page, "key: secret", "if no rule matches: allow")
     drawn(page, "vpn", "monitor", "firewall", "load-balancer")
     verdict = page.locator("#verdict")
     expect(verdict).to_have_attribute("data-state", "up")

@@ -114,7 +114,7 @@ async def test_chain_snapshot_and_events_equal_a_fresh_snapshot(
     server: WebServer, token: str, act: Callable[[], None]
 ) -> None:
     state = await assert_stream_consistent(server, token, TOPIC, lambda: in_database(act), fold_chain)
-    assert state.keys() == {"chain", "plan", "live_plan", "deployment", "hops", "latency", "alarms"}
+    assert state.keys() == {"chain", "plan", "live_plan", "deployment", "hops", "latency"}
 
 
 async def test_counters_and_latency_arrive_as_telemetry_and_agree_with_the_snapshot(

@@ -47,7 +47,7 @@ def test_links_cut_in_thought_part_members_only_without_protection(cluster: Clus
 
     client, url = session_client("viewer", name="v"), f"/api/v1/cluster/clusters/{cluster.pk}/what-if/"
     told = client.get(url, {"without": CUTS}).json()
-    assert [(one["routes"], one["outlook"]["refused"]) for one in told] == [
+    assert [(one["routes"], one["outlook"]["unavailable"]) for one in told] == [
         ("Protected routes", []),
         ("Shortest paths", ["ctl-1"]),
     ]
@@ -149,9 +149,8 @@ def test_links_alarms_and_people_stand_on_the_same_axis(cluster: Cluster) -> Non
     assert "protection applied by olga" in shown
     assert "Link sw1-sw4 down" in shown
     client = session_client("viewer", name="v")
-    for route, field in (("history", "message"), ("past", "says")):
-        rows = client.get(f"/api/v1/cluster/clusters/{cluster.pk}/{route}/").json()
-        assert [(row["row"], row[field]) for row in rows] == [(span.row, span.says) for span in spans]
+    rows = client.get(f"/api/v1/cluster/clusters/{cluster.pk}/history/").json()
+    assert [(row["row"], row["message"]) for row in rows] == [(span.row, span.says) for span in spans]
 
 
 def test_many_clusters_are_a_list_and_one_is_its_own_page(cluster: Cluster) -> None:
@@ -168,16 +167,14 @@ def test_many_clusters_are_a_list_and_one_is_its_own_page(cluster: Cluster) -> N
         assert ("control</a>" in shown, "other</a>" in shown) == (True, False)
 
 
-def test_rest_has_standard_names_and_keeps_the_deprecated_ones(cluster: Cluster) -> None:
+def test_rest_has_standard_names(cluster: Cluster) -> None:
     ClusterMember.objects.filter(name="ctl-2").update(leader="", hears={"ctl-1": False})
     client, url = session_client("operator"), f"/api/v1/cluster/clusters/{cluster.pk}/"
-    for repair in ("protect", "relay over members"):
+    for repair in ("protect", "relay"):
         body = {"repair": repair, "is_allowed": True}
         state = client.post(f"{url}automatic/", body, content_type="application/json").json()
     assert state["automatic_repairs"] == ["relay", "protect"]
-    assert state["automatic"] == ["lead packets around", "relay over members"]
-    assert state["summary"] == state["sentence"]
     finding, repair = state["findings"][0], state["repairs"][-1]
     assert state["summary"].startswith(finding["message"])
-    assert (finding["is_transient"], finding["heals_itself"]) == (False, False)
-    assert (repair["action"], repair["kind"]) == ("restore_links", "mend the paths")
+    assert finding["is_transient"] is False
+    assert repair["action"] == "restore_links"

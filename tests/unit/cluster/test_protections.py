@@ -71,24 +71,24 @@ def test_the_portal_leads_packets_around_a_cut_by_itself_only_where_it_may(clust
         ClusterMember.objects.filter(name=one).update(hears={other: False})
     ClusterMember.objects.filter(name="ctl-2").update(leader="")
     client, url = session_client("operator"), f"/api/v1/cluster/clusters/{cluster.pk}/"
-    kinds = [repair["kind"] for repair in client.get(f"{url}state/").json()["repairs"]]
-    assert kinds == ["lead packets around", "mend the paths"]
+    kinds = [repair["action"] for repair in client.get(f"{url}state/").json()["repairs"]]
+    assert kinds == ["protect", "restore_links"]
     assert "Preview routes" in client.get("/cluster/").content.decode()
     cluster_repair(cluster_id=cluster.pk)
     assert specs() == {}
 
     for is_allowed, allowed in (
-        (True, ["lead packets around"]),
+        (True, ["protect"]),
         (False, []),
-        (True, ["lead packets around"]),
+        (True, ["protect"]),
     ):
-        wish = {"repair": "lead packets around", "is_allowed": is_allowed}
+        wish = {"repair": "protect", "is_allowed": is_allowed}
         state = client.post(f"{url}automatic/", wish, content_type="application/json").json()
-        assert state["automatic"] == allowed
+        assert state["automatic_repairs"] == allowed
     for _ in range(2):
         cluster_repair(cluster_id=cluster.pk)
     assert None not in specs().values()
-    assert [repair["kind"] for repair in client.get(f"{url}state/").json()["repairs"]] == ["mend the paths"]
+    assert [repair["action"] for repair in client.get(f"{url}state/").json()["repairs"]] == ["restore_links"]
     entries = AuditEntry.objects.filter(action__startswith="cluster.").order_by("pk")
     assert [*entries.values_list("action", "actor")][1:] == [
         *[("cluster.allow", "session-operator")] * 3,
@@ -133,8 +133,10 @@ def test_members_relay_between_others_until_that_is_taken_back(cluster: Cluster)
     cluster.members.filter(name="ctl-2").update(leader="")
     client, url = session_client("operator"), f"/api/v1/cluster/clusters/{cluster.pk}/"
     offered = client.get(f"{url}state/").json()["repairs"][1]
-    assert offered["kind"] == "relay over members"
-    assert offered["says"].endswith("Expected result: ctl-1 is the leader, and all 5 members are connected.")
+    assert offered["action"] == "relay"
+    assert offered["message"].endswith(
+        "Expected result: ctl-1 is the leader, and all 5 members are connected."
+    )
     assert client.post(f"{url}relays/").json()["relays"] == [["ctl-1", "ctl-2", "ctl-3"]]
     marked_reconcile()
     told = DesiredState.objects.filter(role="cluster.member").values_list("device__name", "spec")

@@ -84,8 +84,8 @@ def test_a_cluster_of_two_stops_when_either_fails() -> None:
             return told
 
         wait_until(lambda: state()["state"] == "down", "nobody leads", every_s=0.2)
-        assert "Client requests to 東京 fail" in state()["sentence"]
-        assert "no response from b. Check that it is running." in state()["sentence"]
+        assert "Client requests to 東京 fail" in state()["summary"]
+        assert "no response from b. Check that it is running." in state()["summary"]
 
 
 @pytest.mark.slow

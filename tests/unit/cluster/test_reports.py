@@ -83,7 +83,7 @@ def test_agents_find_the_members_and_tell_who_reaches_whom() -> None:
         assert [spec["clusters"][0]["tries_writes"] for spec in specs if spec] == [True] * 3
         _take(contexts)
         state = client.get(f"{ENTER}{row['id']}/state/").json()
-        assert state["sentence"].endswith("is the leader, and all 3 members are connected.")
+        assert state["summary"].endswith("is the leader, and all 3 members are connected.")
         assert {path["state"] for path in state["paths"]} == {"up"}
         assert len(state["paths"]) == 6
         assert "From row to column" in client.get("/cluster/").content.decode()
@@ -188,7 +188,7 @@ def test_operator_moves_the_leader_to_who_reaches_all() -> None:
         contexts[devices[cut].pk].newest["told"][0]["raft"]["lead"] = "0"
         _take(contexts)
         offered = client.get(state_url).json()["repairs"][0]
-        assert (offered["kind"], offered["leader"]) == ("move the leader", heir)
+        assert (offered["action"], offered["leader"]) == ("transfer_leadership", heir)
         move_url = f"{ENTER}{cluster.pk}/leader/"
         refused = client.post(move_url, {"leader": cut}, content_type="application/json")
         assert (

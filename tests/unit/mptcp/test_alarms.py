@@ -114,7 +114,7 @@ def test_an_attack_is_one_alarm_until_it_is_not_seen_any_more(
     alarm = alarm_data(open_alarms().get())
     assert alarm["kind"] == f"mptcp.{kind}"
     assert alarm["key"].startswith(about)
-    assert words in alarm["words"]
+    assert words in alarm["message"]
     assert session_client("viewer").get(alarm["page"]).status_code == 200
     later = timezone.now() + timedelta(hours=2)
     monkeypatch.setattr(timezone, "now", lambda: later)

@@ -196,28 +196,6 @@ async def test_snapshot_and_events_of_all_pairs_equal_a_fresh_snapshot(
     assert state.keys() == WanSnapshot.__annotations__.keys()
 
 
-async def test_with_one_pair_the_list_also_serves_subscribers_of_a82d4e8(
-    server: WebServer, token: str
-) -> None:
-    old_keys = {"links", "virtual_subnets", "map", "subflows", "failovers", "agents", "goodput"}
-
-    def act() -> None:
-        for each in (_fail_and_come_back, _set_maps, _subflows, _agents):
-            each()
-
-    def fold_both(state: Data, event: str, data: Data) -> Data:
-        as_pair = fold(state, event, data)
-        return {"pairs": fold_list(state, event, data)["pairs"], **{key: as_pair[key] for key in old_keys}}
-
-    state = await assert_stream_consistent(server, token, "wan", lambda: in_database(act), fold_both)
-    assert state["failovers"]
-    async with follow(server, token) as browser:
-        await browser.snapshot("wan")
-        await in_database(lambda: ingest_gateway_samples(device_id("gw-a"), gateway_columns()))
-        seen = await _telemetry(browser, "wan", 3)
-    assert seen["fiber"].keys() >= {"name", "rtt_ms", "loss_ratio", "goodput_bps", "pair", "link"}
-
-
 async def test_state_that_a_sample_mends_is_an_event(server: WebServer, token: str) -> None:
     def act() -> None:
         ingest_gateway_samples(device_id("gw-b"), gateway_columns())

@@ -157,32 +157,29 @@ def test_invalid_neighbours_name_the_field(admin):
 @pytest.mark.slow
 def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(admin):
     path, row = "/wan/gateways/b1-gw/routing/", report("b1-gw", LAN, "10.51.0.0/24")
+    edit = f"/config/objects/wan.bgp_neighbours/{row.pk}/"
     form = {
-        "neighbour": row.pk,
         "address": row.address,
         "remote_as": 65002,
         "local_as": 65000,
         "max_prefixes": 9,
     }
     for more in ({"password": "md5 phrase"}, {"allowed_prefixes": "10.50.0.0/16, 10.60.0.0/16"}):
-        assert admin.post(f"{path}change/", form | more).status_code == 302
+        assert admin.post(edit, form | more).status_code == 302
     (neighbour,) = parse_settings(spec("b1-gw")).bgp.neighbours
     assert (neighbour.password, neighbour.accepted) == ("md5 phrase", {LAN})
     for address in (f"{path}?neighbour={row.pk}", "/api/v1/wan/bgp-neighbours/?gateway=b1-gw"):
         assert b"outside the allowed prefixes" in (content := admin.get(address, follow=True).content)
         assert b"md5 phrase" not in content
-    assert (
-        b"has host bits set"
-        in admin.post(f"{path}change/", form | {"allowed_prefixes": "10.1.1.1/8"}).content
-    )
-    assert b"must be given again" in admin.post(f"{path}change/", form | {"address": "10.100.1.99"}).content
+    assert b"has host bits set" in admin.post(edit, form | {"allowed_prefixes": "10.1.1.1/8"}).content
+    assert b"must be given again" in admin.post(edit, form | {"address": "10.100.1.99"}).content
     BgpNeighbour.objects.filter(pk=row.pk).update(password_sealed="with a key that is lost")
     assert admin.get(f"{path}?neighbour={row.pk}", follow=True).status_code == 200
-    admin.post(f"{path}change/", form | {"password": "new phrase"})
+    admin.post(edit, form | {"password": "new phrase"})
     assert BgpNeighbour.objects.get(pk=row.pk).password == "new phrase"
-    admin.post(f"{path}change/", form | {"remove_password": "on"})
+    admin.post(edit, form | {"remove_password": "on"})
     assert BgpNeighbour.objects.get(pk=row.pk).password == ""
-    admin.post(f"{path}change/", form | {"action": "delete"})
+    admin.post(edit, form | {"delete": ""})
     assert first_pair("hq-gw").lan_prefixes == ()
     admin.post("/wan/gateways/hq-gw/routing/change/", {"action": "settings", "connects_branches": "on"})
     assert b"10.100.2.128/25" in admin.get(path, follow=True).content

@@ -96,7 +96,7 @@ def test_connections_with_confidence_and_evidence_in_words(tmp_path: Path, captu
     for connection in found["connections"]:
         assert connection["confidence"] > 0.999999
         assert len(connection["evidence"]) >= len(connection["subflows"]) - 1
-        assert all(evidence["words"].endswith(".") for evidence in connection["evidence"])
+        assert all(evidence["message"].endswith(".") for evidence in connection["evidence"])
     numbers = found["statistics"]
     assert (numbers["packet_count"], numbers["record_count"], numbers["subflow_count"]) == (60, 60, 5)
     assert numbers["packets_per_s"] > 0

@@ -96,7 +96,9 @@ def stores_what_it_previews(client, before, section, key, name, ours, _):
     (old,), (new,) = (
         [each for each in a if each not in b] for a, b in permutations((was, exported(section.name)))
     )
-    assert [each for each in old | new if old.get(each) != new.get(each)] == [name]
+    # The placeholders of secrets follow the object's name.
+    fields = [each for each in old | new if each not in section.secrets]
+    assert [each for each in fields if old.get(each) != new.get(each)] == [name]
 
 
 def walk(client, before, section, key, name, ours, theirs):

@@ -11,7 +11,7 @@ from django.utils import timezone
 from prometheus_client import generate_latest
 
 from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
-from nfvportal.portal.inventory.models import Link
+from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.runtime.health.metrics import network_families, network_metrics
 from tests import CHECKOUT
 from tests.support.alarms import alarm_make
@@ -24,6 +24,7 @@ TESTS = Path(__file__).with_name("prometheus_rules_test.yml")
 
 
 def test_the_network_is_written_as_the_library_would(pair: SitePair) -> None:
+    Device.objects.update(status="online")
     Link.objects.update(provider='a "b" \\ c\nd')
     alarm_make()
     expected = generate_latest(SimpleNamespace(collect=network_families))
