@@ -181,5 +181,5 @@ def test_the_page_shows_and_edits_a_neighbour_without_revealing_its_password(adm
     assert BgpNeighbour.objects.get(pk=row.pk).password == ""
     admin.post(edit, form | {"delete": ""})
     assert first_pair("hq-gw").lan_prefixes == ()
-    admin.post("/wan/gateways/hq-gw/routing/change/", {"action": "settings", "connects_branches": "on"})
+    admin.post("/config/objects/wan.gateway_routing/add/?gateway=hq-gw", {"connects_branches": "on"})
     assert b"10.100.2.128/25" in admin.get(path, follow=True).content
