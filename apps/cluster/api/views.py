@@ -170,9 +170,6 @@ class ClusterViewSet(RouteActions, EditViewSet):
     @action(detail=True, pagination_class=None, filter_backends=())
     def history(self, request: Request, pk: str) -> Response:
         """Return the timeline of leaders, link failures, alarms and changes."""
-        return self._history(request)
-
-    def _history(self, request: Request) -> Response:
         check_filters(request, ("minutes",), paged=False)
         minutes = whole_filter(request, "minutes", 1, PAST_MINUTES_MAX) or PAST_MINUTES
         since = timezone.now() - timedelta(minutes=minutes)
