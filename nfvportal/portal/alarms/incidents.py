@@ -5,6 +5,7 @@
 | was there in an open incident minutes ago | that one: a link that flaps is no news |
 | shares a cause, or the thing it is about, with one that opened in the last minutes | that one |
 | began within seconds of an alarm of an open incident | that one |
+| says that a device is offline, at a site with a recent critical alarm | that one: it is the same outage |
 | else | an incident of its own |
 """
 
@@ -27,7 +28,8 @@ JOINS_WITHIN: Final = timedelta(minutes=10)
 # After so long an incident is over, and an alarm that opens again is news, even when its old incident lasts. Longer
 # than the twelve minutes that a flapping alarm stays open after its last cause.
 QUIET: Final = timedelta(minutes=15)
-_COMPARED: Final = ("key", "causes", "incident", "began_at", "closed_at")
+_COMPARED: Final = ("kind", "key", "causes", "incident", "began_at", "closed_at", "site_id", "data")
+OFFLINE: Final = "inventory.device_offline"
 LOCK: Final = 0x616C61726D  # "alarm": one sweep at a time, or one cause would make two incidents
 
 
@@ -47,9 +49,18 @@ class Group:
 
     def shares_cause(self, alarm: Alarm) -> bool:
         """Whether it has recently got an alarm with the same cause."""
+        return self._is_recent(alarm) and not self.causes.isdisjoint(causes_of(alarm))
+
+    def explains_silence(self, alarm: Alarm) -> bool:
+        """Whether the alarm is about an offline device, which is reported a minute after the outage of its site."""
+        if alarm.kind != OFFLINE or not self._is_recent(alarm):
+            return False
+        critical = (other for other in self.alarms if KINDS[other.kind].severity == "critical")
+        return any(other.closed_at is None and alarm.site_id in other.felt_at for other in critical)
+
+    def _is_recent(self, alarm: Alarm) -> bool:
         assert alarm.opened_at is not None
-        is_recent = alarm.opened_at - self.incident.active_at <= JOINS_WITHIN
-        return is_recent and not self.causes.isdisjoint(causes_of(alarm))
+        return alarm.opened_at - self.incident.active_at <= JOINS_WITHIN
 
     def began_with(self, alarm: Alarm) -> bool:
         """Whether one of its alarms began at about the same time."""
@@ -92,7 +103,7 @@ def incidents_sweep() -> None:
 
 def _join(alarm: Alarm, groups: dict[int, Group]) -> None:
     assert alarm.opened_at is not None
-    tests = (Group.shares_cause, Group.began_with)
+    tests = (Group.shares_cause, Group.explains_silence, Group.began_with)
     group = next((group for test in tests for group in groups.values() if test(group, alarm)), None)
     if group is None:
         incident = Incident.objects.create(opened_at=alarm.opened_at, active_at=alarm.opened_at)
