@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -32,19 +33,19 @@ def replace_json(path: Path, content: object) -> None:
     replace_text(path, json.dumps(content))  # json.dump would encode in Python, piece by piece
 
 
-def replace_text(path: Path, text: str) -> None:
+def replace_text(path: Path, text: str, mode: int = 0o600) -> None:
     """Like ``replace_json``, for text."""
-    replace_bytes(path, text.encode())
+    replace_bytes(path, text.encode(), mode)
 
 
-def replace_bytes(path: Path, content: bytes) -> None:
-    """Like ``replace_json``, for bytes."""
-    temporary = path.with_suffix(".new")
+def replace_bytes(path: Path, content: bytes, mode: int = 0o600) -> None:
+    """Like ``replace_json``, for bytes. It never writes through a link that the folder's owner has prepared."""
+    temporary = path.with_name(f".{path.name}.new")
     temporary.unlink(missing_ok=True)
-    temporary.touch(mode=0o600)
-    with temporary.open("wb") as file:
+    with open(temporary, "xb", opener=partial(os.open, mode=0o600)) as file:
         file.write(content)
         file.flush()
+        os.fchmod(file.fileno(), mode)
         os.fsync(file.fileno())
     temporary.replace(path)
 

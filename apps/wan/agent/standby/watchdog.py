@@ -14,7 +14,7 @@ from typing import Final
 from apps.wan.agent.standby.health import AGENT_SCORE
 from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
-from nfvportal.agent.files import memory_folder
+from nfvportal.agent.files import memory_folder, replace_text
 from nfvportal.agent.standby import start_marker
 from nfvportal.datapath.linux.numbers import PUBLIC_ADDRESS_PROTOCOL
 
@@ -109,5 +109,4 @@ class Watchdog:
     def _write(self, name: str, text: str) -> None:
         path = self.folder / name
         if not path.exists() or path.read_text() != text:
-            path.with_suffix(".new").write_text(text)
-            path.with_suffix(".new").replace(path)
+            replace_text(path, text, 0o644)

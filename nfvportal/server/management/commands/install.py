@@ -17,6 +17,7 @@ from urllib.request import ProxyHandler, build_opener
 from django.conf import settings
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 
+from nfvportal.agent.files import replace_text
 from nfvportal.common.layout import IMPORT_ROOT, SERVER_STATE_DIR
 from nfvportal.environment.configuration import read_settings_file
 from nfvportal.environment.paths import Paths
@@ -206,12 +207,7 @@ class Command(BaseCommand):
         if path.exists() and path.read_text() == text:
             return
         path.parent.mkdir(parents=True, exist_ok=True)
-        # Never through a link: some of these folders belong to the portal's user.
-        fresh = path.with_name(f".{path.name}.new")
-        fresh.unlink(missing_ok=True)
-        with fresh.open("x") as file:
-            file.write(text)
-        fresh.replace(path)
+        replace_text(path, text, 0o644)
         if path == NGINX:
             Path("/etc/nginx/sites-enabled/default").unlink(missing_ok=True)
         self._say(f"  {path}")

@@ -15,6 +15,7 @@ from apps.chains.engine.plane.bulk import releases_flows
 from apps.chains.engine.programs.manifest import EMPTY_CAPTURE, Argument, Manifest, render_command
 from apps.chains.engine.programs.rule_text import external_net
 from apps.chains.engine.programs.templates import as_text, render_file
+from nfvportal.agent.files import replace_text
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.commands import SYSTEM_DIRECTORIES, at_normal_priority, find_program
 from nfvportal.datapath.linux.confinement import Confinement
@@ -22,20 +23,10 @@ from nfvportal.datapath.linux.syscalls import die_with_parent
 from nfvportal.sdk.nf_parameters import RELEASES_FLOWS
 
 
-def write_atomically(path: Path, text: str) -> None:
-    """Replace a file so that a reader sees the old or the new content."""
-    # A new, random name: the folder's owner could have prepared a known one as a link.
-    descriptor, draft = tempfile.mkstemp(dir=path.parent, prefix=".")
-    with os.fdopen(descriptor, "w", encoding="utf-8") as file:
-        os.fchmod(descriptor, 0o644)
-        file.write(text)
-    Path(draft).replace(path)
-
-
 def write_files(manifest: Manifest, params: Mapping[str, Any], directory: Path) -> None:
     """Write the manifest's files and links. ``params`` have passed ``Manifest.checked``."""
     for name, template in manifest.files.items():
-        write_atomically(directory / name, render_file(template, _values(params)))
+        replace_text(directory / name, render_file(template, _values(params)), 0o644)
     for name, candidates in manifest.links.items():
         paths = (programs_folder() / candidate for candidate in candidates)
         (directory / name).unlink(missing_ok=True)

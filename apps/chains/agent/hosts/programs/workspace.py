@@ -11,11 +11,11 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from apps.chains.agent.hosts.programs.launch import write_atomically
 from apps.chains.agent.hosts.programs.live import params_digest
 from apps.chains.agent.hosts.programs.rule_files import FOLDER_PREFIX, RuleRequest, prepare_rules
 from apps.chains.engine.programs.manifest import Manifest
 from apps.chains.formats.device_spec import NfSpec
+from nfvportal.agent.files import replace_text
 from nfvportal.common.errors import InvalidInputError
 
 # In the server's state folder.
@@ -74,7 +74,7 @@ class Workspace:
         self.directory.mkdir(
             mode=0o700, parents=True, exist_ok=True
         )  # the system may clean up temporary files
-        write_atomically(self.directory / ".wanted", json.dumps([params_digest(nf), nf.params]))
+        replace_text(self.directory / ".wanted", json.dumps([params_digest(nf), nf.params]), 0o644)
 
     def wanted(self) -> tuple[str, dict[str, Any]]:
         """Return the digest and the parameters that were last asked for."""
@@ -95,7 +95,7 @@ class Workspace:
         files = list(map(Path, configuration.params.get("rule_files", ()) if self.manifest.has_rules else ()))
         with contextlib.suppress(OSError):  # a full disk costs the fallback, not the running program
             _flush(files)
-            write_atomically(self.directory / ".good", json.dumps(configuration))
+            replace_text(self.directory / ".good", json.dumps(configuration), 0o644)
             _flush([self.directory / ".good"])
             if self.manifest.has_rules:
                 for folder in set(self.directory.glob(f"{FOLDER_PREFIX}*")) - {file.parent for file in files}:
@@ -111,7 +111,7 @@ class Workspace:
     def note_failure(self, configuration: Configuration, error: str) -> None:
         """Leave word for the next process that the program died while it loaded a configuration."""
         with contextlib.suppress(OSError):
-            write_atomically(self.directory / ".failed", json.dumps([configuration, error]))
+            replace_text(self.directory / ".failed", json.dumps([configuration, error]), 0o644)
 
     def take_failure(self, configuration: Configuration) -> str:
         """Return why the program just died of this configuration; empty if it did not."""
