@@ -16,7 +16,7 @@ from typing import Final
 from nfvportal.plugins.discovery import BUNDLED, AppError, device_names, entry_point, manifest_of
 
 _CORE: Final = (
-    "nfvportal.agent", "nfvportal.common", "nfvportal.datapath", "nfvportal.lab",
+    "nfvportal.agent", "nfvportal.common", "nfvportal.datapath",
     "nfvportal.plugins", "nfvportal.sdk", "websockets", "yaml",
 )  # fmt: skip
 _SKIPPED: Final = {".pyc", ".so"}  # Python cannot load extension modules from a zip file

@@ -1,7 +1,9 @@
 """How devices join: a code works once, what a device has enters the inventory, and the archive is all that it needs."""
 
+import io
 import subprocess
 import sys
+import zipfile
 from datetime import timedelta
 from pathlib import Path
 
@@ -182,3 +184,8 @@ def test_the_archive_has_all_that_a_role_needs(role: str, tmp_path: Path) -> Non
         env={"HOME": str(tmp_path)}, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
+
+
+def test_devices_do_not_receive_the_lab():
+    names = zipfile.ZipFile(io.BytesIO(agent_archive())).namelist()
+    assert [name for name in names if name.startswith("nfvportal/lab/")] == []
