@@ -1,6 +1,5 @@
 from django.db import migrations, models
 
-import apps.mptcp.models
 
 
 class Migration(migrations.Migration):
@@ -11,6 +10,6 @@ class Migration(migrations.Migration):
         migrations.AlterField(
             "subscription",
             "name",
-            models.CharField(max_length=64, unique=True, default=apps.mptcp.models._subscription_name),
+            models.CharField(max_length=64, unique=True, default=str),
         ),
     ]

@@ -1,4 +1,3 @@
-import apps.wan.models
 import django.db.models.deletion
 from django.db import migrations, models
 
@@ -26,6 +25,6 @@ class Migration(migrations.Migration):
         migrations.AddField(
             model_name='sitepair',
             name='tcp_bypass',
-            field=models.JSONField(blank=True, default=list, help_text='ports and prefixes of servers whose connections it leaves alone, e.g. ["22", "10.20.0.7/32"]', validators=[apps.wan.models.validate_bypass], verbose_name='past the TCP proxy'),
+            field=models.JSONField(blank=True, default=list, help_text='ports and prefixes of servers whose connections it leaves alone, e.g. ["22", "10.20.0.7/32"]', verbose_name='past the TCP proxy'),
         ),
     ]

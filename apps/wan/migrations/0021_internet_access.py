@@ -1,4 +1,3 @@
-import apps.wan.models.internet
 from django.db import migrations, models
 
 
@@ -44,7 +43,6 @@ class Migration(migrations.Migration):
                 db_default=[],
                 default=list,
                 help_text='Traffic classes with their own mode, e.g. ["voice=headquarters", "backup=off"].',
-                validators=[apps.wan.models.internet.validate_class_modes],
                 verbose_name="Internet access by class",
             ),
         ),
@@ -56,7 +54,6 @@ class Migration(migrations.Migration):
                 db_default=[],
                 default=list,
                 help_text='Gateway ports and source prefixes accepted from providers, e.g. ["tcp:2222", "198.51.100.0/24"].',
-                validators=[apps.wan.models.internet.validate_inbound],
                 verbose_name="inbound exceptions",
             ),
         ),
@@ -68,7 +65,6 @@ class Migration(migrations.Migration):
                 db_default=[],
                 default=list,
                 help_text="IPv4 addresses pinged through each provider. Default: 1.1.1.1, 8.8.8.8, 9.9.9.9.",
-                validators=[apps.wan.models.internet.validate_targets],
                 verbose_name="health check targets",
             ),
         ),

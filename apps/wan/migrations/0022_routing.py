@@ -1,4 +1,3 @@
-import apps.wan.models.validators
 import django.core.validators
 import django.db.models.deletion
 from django.db import migrations, models
@@ -92,7 +91,6 @@ class Migration(migrations.Migration):
                         blank=True,
                         default=list,
                         help_text="Only prefixes within these are accepted. Empty: all private ranges.",
-                        validators=[apps.wan.models.validators.validate_prefixes],
                     ),
                 ),
                 (

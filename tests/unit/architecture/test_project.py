@@ -2,6 +2,7 @@
 
 import ast
 import os
+import re
 import subprocess
 import sys
 
@@ -15,6 +16,7 @@ from nfvportal.plugins.registry import registry
 from nfvportal.portal.inventory.desired import SPECS, spec_function, spec_summary
 from nfvportal.portal.jobs.kinds import JOB_KINDS
 from tests import CHECKOUT
+from tests.support.template import migration_files
 
 
 def _task_names() -> set[str]:
@@ -116,3 +118,9 @@ def test_locks_carry_hashes_and_no_host() -> None:
             f"{lock.name} names a host"
         )
     assert all("--hash=sha256:" in lock.read_text() for lock in CHECKOUT.glob("requirements/*.txt"))
+
+
+def test_migrations_import_nothing_of_ours_but_their_helpers_and_the_classes_of_columns():
+    sources = "".join(path.read_text() for path in migration_files())
+    imported = set(re.findall(r"^\s*(?:from|import) ((?:nfvportal|apps)\.[\w.]+)", sources, re.MULTILINE))
+    assert {name for name in imported if ".migrations._" not in name} == {"nfvportal.portal.accounts.fields"}

@@ -2,7 +2,7 @@
 
 from django.db import migrations
 
-from nfvportal.portal.accounts.sealing import without_secrets
+from nfvportal.portal.accounts.migrations._secrets import without_secrets
 
 
 def secrets_remove(apps, schema_editor):

@@ -3,7 +3,6 @@
 import django.contrib.postgres.fields
 import django.core.validators
 import django.db.models.deletion
-import nfvportal.portal.automation.models
 from django.conf import settings
 from django.db import migrations, models
 
@@ -27,7 +26,7 @@ class Migration(migrations.Migration):
                 ('is_enabled', models.BooleanField(default=False)),
                 ('event', models.CharField(help_text='The event type that triggers the rule.', max_length=64)),
                 ('conditions', models.JSONField(blank=True, default=list)),
-                ('group_by', models.JSONField(blank=True, default=nfvportal.portal.automation.models.default_group_by)),
+                ('group_by', models.JSONField(blank=True, default=list)),
                 ('min_events', models.PositiveIntegerField(default=1, help_text='Matching events of one group that trigger the action.', validators=[django.core.validators.MinValueValidator(1), django.core.validators.MaxValueValidator(1000)])),
                 ('within_s', models.PositiveIntegerField(default=300, help_text='The window in which events are counted.', validators=[django.core.validators.MinValueValidator(1), django.core.validators.MaxValueValidator(86400)])),
                 ('action', models.CharField(max_length=64)),

@@ -3,7 +3,6 @@
 import django.core.validators
 import django.db.models.deletion
 import django.db.models.functions.datetime
-import nfvportal.portal.inventory.validators
 from django.db import migrations, models
 
 
@@ -19,9 +18,9 @@ class Migration(migrations.Migration):
             name='Device',
             fields=[
                 ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('name', models.CharField(max_length=64, unique=True, validators=[nfvportal.portal.inventory.validators.validate_name])),
+                ('name', models.CharField(max_length=64, unique=True)),
                 ('kind', models.CharField(choices=[('host', 'Host'), ('gateway', 'Gateway'), ('server', 'Server'), ('switch', 'Switch'), ('controller', 'Controller')], max_length=16)),
-                ('roles', models.JSONField(blank=True, default=list, help_text='list of: wan.gateway, wan.host, lab.traffic', validators=[nfvportal.portal.inventory.validators.validate_roles])),
+                ('roles', models.JSONField(blank=True, default=list, help_text='list of: wan.gateway, wan.host, lab.traffic')),
                 ('token_hash', models.CharField(blank=True, editable=False, max_length=64, null=True, unique=True)),
                 ('token_prefix', models.CharField(blank=True, default='', editable=False, max_length=16)),
                 ('token_rotated_at', models.DateTimeField(blank=True, editable=False, null=True)),
@@ -41,7 +40,7 @@ class Migration(migrations.Migration):
             name='Site',
             fields=[
                 ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('name', models.CharField(max_length=64, unique=True, validators=[nfvportal.portal.inventory.validators.validate_name])),
+                ('name', models.CharField(max_length=64, unique=True)),
                 ('title', models.CharField(blank=True, default='', max_length=200)),
                 ('latitude', models.FloatField(blank=True, null=True, validators=[django.core.validators.MinValueValidator(-90), django.core.validators.MaxValueValidator(90)])),
                 ('longitude', models.FloatField(blank=True, null=True, validators=[django.core.validators.MinValueValidator(-180), django.core.validators.MaxValueValidator(180)])),
@@ -55,8 +54,8 @@ class Migration(migrations.Migration):
             fields=[
                 ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
                 ('name', models.CharField(help_text='as on the device, at most 15 characters', max_length=15)),
-                ('mac', models.CharField(blank=True, default='', max_length=17, validators=[nfvportal.portal.inventory.validators.validate_mac])),
-                ('addresses', models.JSONField(blank=True, default=list, validators=[nfvportal.portal.inventory.validators.validate_addresses])),
+                ('mac', models.CharField(blank=True, default='', max_length=17)),
+                ('addresses', models.JSONField(blank=True, default=list)),
                 ('device', models.ForeignKey(on_delete=django.db.models.deletion.CASCADE, related_name='interfaces', to='inventory.device')),
             ],
             options={
@@ -67,7 +66,7 @@ class Migration(migrations.Migration):
             name='Link',
             fields=[
                 ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('name', models.CharField(max_length=64, unique=True, validators=[nfvportal.portal.inventory.validators.validate_name])),
+                ('name', models.CharField(max_length=64, unique=True)),
                 ('kind', models.CharField(choices=[('lan', 'Lan'), ('wan', 'Wan'), ('control', 'Control')], max_length=16)),
                 ('capacity_bps', models.BigIntegerField(help_text='bit/s', validators=[django.core.validators.MinValueValidator(1), django.core.validators.MaxValueValidator(10000000000000)])),
                 ('delay_ms', models.FloatField(blank=True, help_text='one way, ms', null=True, validators=[django.core.validators.MinValueValidator(0), django.core.validators.MaxValueValidator(60000)])),

@@ -1,6 +1,5 @@
 from django.db import migrations, models
 
-import nfvportal.portal.inventory.validators
 
 
 class Migration(migrations.Migration):
@@ -13,6 +12,6 @@ class Migration(migrations.Migration):
         migrations.AlterField(
             model_name='interface',
             name='name',
-            field=models.CharField(help_text='Name on the device, at most 15 characters.', max_length=15, validators=[nfvportal.portal.inventory.validators.validate_interface_name]),
+            field=models.CharField(help_text='Name on the device, at most 15 characters.', max_length=15),
         ),
     ]

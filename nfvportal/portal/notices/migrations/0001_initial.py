@@ -5,7 +5,6 @@ import django.db.models.deletion
 import django.db.models.functions.datetime
 import django.utils.timezone
 import nfvportal.portal.accounts.fields
-import nfvportal.portal.notices.models
 from django.db import migrations, models
 
 
@@ -29,7 +28,7 @@ class Migration(migrations.Migration):
                 ('address_shown', models.CharField(editable=False, max_length=300)),
                 ('secret', nfvportal.portal.accounts.fields.SealedJSONField(default='', editable=False)),
                 ('severity', models.CharField(choices=[('warning', 'warning and critical'), ('critical', 'critical only')], default='warning', max_length=16)),
-                ('kinds', models.JSONField(blank=True, default=list, help_text='which alarms, e.g. wan or wan.link_down; empty: all', validators=[nfvportal.portal.notices.models.validate_kinds])),
+                ('kinds', models.JSONField(blank=True, default=list, help_text='which alarms, e.g. wan or wan.link_down; empty: all')),
                 ('delay_s', models.PositiveIntegerField(default=30, help_text='s from the alarm to the message, at most 86400. What has one cause comes together meanwhile.', validators=[django.core.validators.MaxValueValidator(86400)], verbose_name='delay')),
                 ('only_untaken', models.BooleanField(default=False, help_text='escalation: told only if nobody took the alarm until the delay is over', verbose_name='only if nobody took it')),
                 ('is_active', models.BooleanField(default=True, verbose_name='active')),
@@ -67,7 +66,7 @@ class Migration(migrations.Migration):
             fields=[
                 ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
                 ('reason', models.CharField(help_text='e.g. new router', max_length=200)),
-                ('kinds', models.JSONField(blank=True, default=list, help_text='which alarms, e.g. wan or wan.link_down; empty: all', validators=[nfvportal.portal.notices.models.validate_kinds])),
+                ('kinds', models.JSONField(blank=True, default=list, help_text='which alarms, e.g. wan or wan.link_down; empty: all')),
                 ('starts_at', models.DateTimeField(default=django.utils.timezone.now, help_text='UTC', verbose_name='start')),
                 ('ends_at', models.DateTimeField(help_text='UTC', verbose_name='end')),
                 ('created_by', models.CharField(blank=True, default='', editable=False, max_length=150)),

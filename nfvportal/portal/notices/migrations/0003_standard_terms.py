@@ -2,7 +2,6 @@
 
 import django.core.validators
 import django.db.models.deletion
-import nfvportal.portal.notices.models
 from django.db import migrations, models
 
 
@@ -45,7 +44,7 @@ class Migration(migrations.Migration):
         migrations.AlterField(
             model_name='recipient',
             name='kinds',
-            field=models.JSONField(blank=True, default=list, help_text='Apps or alarm kinds, e.g. inventory or inventory.device_twice. Empty: all.', validators=[nfvportal.portal.notices.models.validate_kinds]),
+            field=models.JSONField(blank=True, default=list, help_text='Apps or alarm kinds, e.g. inventory or inventory.device_twice. Empty: all.'),
         ),
         migrations.AlterField(
             model_name='recipient',
@@ -65,7 +64,7 @@ class Migration(migrations.Migration):
         migrations.AlterField(
             model_name='silence',
             name='kinds',
-            field=models.JSONField(blank=True, default=list, help_text='Apps or alarm kinds, e.g. inventory or inventory.device_twice. Empty: all.', validators=[nfvportal.portal.notices.models.validate_kinds]),
+            field=models.JSONField(blank=True, default=list, help_text='Apps or alarm kinds, e.g. inventory or inventory.device_twice. Empty: all.'),
         ),
         migrations.AlterField(
             model_name='silence',

@@ -17,6 +17,7 @@ from nfvportal.portal.runtime.servers.models import Backup
 from nfvportal.portal.runtime.servers.start import preparing_alone
 from nfvportal.server.automatic_backups import backup_add, backup_record
 from nfvportal.server.errors import SuperviseError
+from nfvportal.server.migration_detector import TableAutodetector
 
 
 def _check_not_newer(loader: MigrationLoader) -> None:
@@ -34,6 +35,7 @@ class Command(migrate.Command):
     """``up`` and ``install`` migrate through this class too."""
 
     help = "Back up the database, then migrate it. `install` and `up` do this automatically."
+    autodetector = TableAutodetector
     _backup: Path | None = None
 
     def add_arguments(self, parser: CommandParser) -> None:

@@ -3,8 +3,6 @@
 import django.core.validators
 import django.db.models.deletion
 import nfvportal.portal.accounts.fields
-import nfvportal.portal.inventory.validators
-import nfvportal.portal.config.netbox.models
 from django.db import migrations, models
 
 
@@ -21,17 +19,17 @@ class Migration(migrations.Migration):
             name='Source',
             fields=[
                 ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('name', models.CharField(max_length=64, unique=True, validators=[nfvportal.portal.inventory.validators.validate_name])),
+                ('name', models.CharField(max_length=64, unique=True)),
                 ('url', models.CharField(help_text='For example https://netbox.example.net.', max_length=300, verbose_name='URL')),
                 ('token', nfvportal.portal.accounts.fields.SealedJSONField(default='', editable=False)),
                 ('ca_certificate', models.TextField(blank=True, default='', help_text="PEM. Empty: the system's certificate authorities.", max_length=100000, verbose_name='CA certificate')),
-                ('roles', models.JSONField(blank=True, default=dict, help_text="The portal's kind for each slug of a device role. Devices with other roles are skipped.", validators=[nfvportal.portal.config.netbox.models.validate_roles])),
-                ('tags', models.JSONField(blank=True, default=list, help_text='Only devices that have all of these tags.', validators=[nfvportal.portal.config.netbox.models.validate_slugs])),
-                ('sites', models.JSONField(blank=True, default=list, help_text='Only devices at one of these sites.', validators=[nfvportal.portal.config.netbox.models.validate_slugs])),
-                ('tenants', models.JSONField(blank=True, default=list, help_text='Only devices of one of these tenants.', validators=[nfvportal.portal.config.netbox.models.validate_slugs])),
-                ('statuses', models.JSONField(blank=True, default=nfvportal.portal.config.netbox.models.default_statuses, help_text='Only devices and circuits with one of these statuses. Empty: all.', validators=[nfvportal.portal.config.netbox.models.validate_slugs])),
+                ('roles', models.JSONField(blank=True, default=dict, help_text="The portal's kind for each slug of a device role. Devices with other roles are skipped.")),
+                ('tags', models.JSONField(blank=True, default=list, help_text='Only devices that have all of these tags.')),
+                ('sites', models.JSONField(blank=True, default=list, help_text='Only devices at one of these sites.')),
+                ('tenants', models.JSONField(blank=True, default=list, help_text='Only devices of one of these tenants.')),
+                ('statuses', models.JSONField(blank=True, default=list, help_text='Only devices and circuits with one of these statuses. Empty: all.')),
                 ('prefix_site', models.BooleanField(default=False, help_text='For device names that repeat across sites: gw at porto becomes porto-gw.', verbose_name='prefix device names with the site')),
-                ('hub_interface', models.CharField(blank=True, default='', help_text='For example hq-gw:wan0. A circuit with only one end at a site becomes a tunnel to it.', max_length=80, validators=[nfvportal.portal.config.netbox.models.validate_interface])),
+                ('hub_interface', models.CharField(blank=True, default='', help_text='For example hq-gw:wan0. A circuit with only one end at a site becomes a tunnel to it.', max_length=80)),
                 ('interval_s', models.PositiveIntegerField(blank=True, help_text='Seconds between imports, at least 300. They are applied without a preview. Empty: no schedule.', null=True, validators=[django.core.validators.MinValueValidator(300), django.core.validators.MaxValueValidator(2592000)], verbose_name='interval')),
                 ('scheduled_at', models.DateTimeField(blank=True, editable=False, null=True)),
                 ('job', models.ForeignKey(blank=True, editable=False, null=True, on_delete=django.db.models.deletion.SET_NULL, related_name='+', to='jobs.job')),
