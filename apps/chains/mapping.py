@@ -36,17 +36,6 @@ FABRIC: Final = "fabric"
 # What a server offers when its agent does not say.
 CORES_DEFAULT = 2.0
 LINK_BPS_DEFAULT = 10e9
-# What chains that were stored before a field existed have in it.
-_BEFORE: Final[dict[str, object]] = {
-    "fails_over": False,
-    "priority": 0,
-    "skips": [],
-    "is_one_way": False,
-    "keeps_awake": False,
-    "instances": 1,
-    "attachment": "",
-    "copy_of": "",
-}
 
 
 def known_type_of(row: NfType) -> KnownType:
@@ -100,12 +89,12 @@ def engine_chain(definition: Mapping[str, object], types: Iterable[NfType]) -> E
 
 def definition_of(row: Chain | ChainRevision) -> Definition:
     """Return a stored chain as its operator wrote it, secrets included: for the planner and for devices."""
-    return cast(Definition, _BEFORE | with_open_secrets(row.definition))
+    return cast(Definition, with_open_secrets(row.definition))
 
 
 def definition_shown(row: Chain | ChainRevision) -> Definition:
     """Return a stored chain as anybody may read it."""
-    return cast(Definition, _BEFORE | without_secrets(row.definition))
+    return cast(Definition, without_secrets(row.definition))
 
 
 def planned_chain(plan: Plan) -> EngineChain:

@@ -27,7 +27,6 @@ from apps.mptcp.events import (
     VerdictData,
 )
 from apps.mptcp.formats.coverage import coverage_ratio, duplicate_ratio
-from apps.mptcp.formats.messages import with_message
 from apps.mptcp.mapping import flow_data, tokens_text
 from apps.mptcp.models import (
     AssociationDomain,
@@ -240,9 +239,6 @@ def measured_captures() -> list[dict[str, Any]]:
 
 def capture_data(row: Capture) -> CaptureData:
     """Return a capture as plain data."""
-    report = dict(row.report)
-    if "alarms" in report:
-        report["alarms"] = [with_message(alarm) for alarm in report["alarms"]]
     return {
         "id": row.pk,
         "file_name": row.file_name,
@@ -251,7 +247,7 @@ def capture_data(row: Capture) -> CaptureData:
         "state": row.state,
         "job": str(row.job_id) if row.job_id else "",
         "options": row.options,
-        "report": report,
+        "report": row.report,
         "error": row.error,
         "created_at_s": row.created_at.timestamp(),
         "created_by": row.created_by.get_username() if row.created_by else "",
@@ -390,7 +386,7 @@ def change_data(row: ChangeLog) -> dict[str, Any]:
         "kind": row.kind,
         "connection": row.connection_id,
         "at_s": row.at_s,
-        "details": with_message(row.data),
+        "details": row.data,
     }
 
 

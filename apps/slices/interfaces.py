@@ -43,8 +43,6 @@ def delete(caller: Caller, *, slice: str) -> ActionResult:
 def restore(caller: Caller, *, name: str, before: Json | None, after: Json | None) -> None:
     """Undo ``save`` or ``delete``. The former request must pass admission again."""
     row, current = _locked(name)
-    # An earlier release may have recorded these requests.
-    before, after = (each and {"skips_site_chain": False} | each for each in (before, after))
     if current not in (before, after):
         raise StateConflictError(f"slice {name} has changed since")
     if before:

@@ -24,7 +24,6 @@ from apps.chains.api.serializers import (
 )
 from apps.chains.charts import histogram_figure, history_figure, hops_figure
 from apps.chains.formats.plan_diff import plan_diff
-from apps.chains.formats.standard_names import with_standard_names
 from apps.chains.mapping import definition_of
 from apps.chains.models import Chain, Deployment, Plan
 from apps.chains.selectors.ended_connections import ended_by
@@ -71,7 +70,7 @@ class ChainWork(GenericViewSet[Any]):
         """Plan a chain of up to 12 network functions synchronously. Nothing is stored."""
         serializer = WhatIfSerializer(data=request.data)
         serializer.is_valid(raise_exception=True)
-        return Response(with_standard_names(plan_what_if(**serializer.validated_data)))
+        return Response(plan_what_if(**serializer.validated_data))
 
     @extend_schema(request=PlanAskSerializer, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])

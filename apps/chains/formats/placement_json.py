@@ -27,7 +27,7 @@ def placement_to_json(answer: Placement | Infeasible, task: PlacementTask) -> Js
         "servers": [asdict(server) for server in task.servers],
     }
     if isinstance(answer, Infeasible):
-        return {"kind": "infeasible", "reason": answer.kind, "witness": answer.witness, **common}
+        return {"kind": "infeasible", "reason": answer.kind, "message": answer.witness, **common}
     return {
         "kind": "placement",
         **common,
@@ -47,14 +47,14 @@ def placement_to_json(answer: Placement | Infeasible, task: PlacementTask) -> Js
         ],
         "instances": _instances(answer),
         "chains": [_chain(answer, chain) for chain in answer.chains],
-        "refused": [
+        "rejected": [
             {
                 "name": row.demand.name,
                 "weight": row.demand.weight,
                 "rate_pps": row.demand.rate_pps,
                 "slo_p99_us": row.demand.slo_p99_us,
                 "reason": row.kind,
-                "witness": row.witness,
+                "message": row.witness,
             }
             for row in answer.refused
         ],

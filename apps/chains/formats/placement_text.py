@@ -14,7 +14,7 @@ def _objective(terms: Mapping[str, float]) -> str:
 def placement_lines(placement: Mapping[str, Any]) -> Iterator[str]:
     """Yield the lines that describe a result of ``placement_to_json``."""
     if placement["kind"] == "infeasible":
-        yield f"no placement ({placement['reason']}): {placement['witness']}"
+        yield f"no placement ({placement['reason']}): {placement['message']}"
         return
     gaps = placement["gaps"]
     yield f"admitted    {len(placement['chains'])} chains, {len(placement['refused'])} rejected"
@@ -40,5 +40,5 @@ def placement_lines(placement: Mapping[str, Any]) -> Iterator[str]:
             shares = ", ".join(f"{share['instance']} {share['buckets']}" for share in nf["shares"])
             yield f"  {nf['name']}: {shares} of {placement['buckets']} buckets"
     yield from (
-        f"{row['name']}: REJECTED ({row['reason']}): {row['witness']}" for row in placement["refused"]
+        f"{row['name']}: REJECTED ({row['reason']}): {row['message']}" for row in placement["rejected"]
     )

@@ -229,7 +229,7 @@ def answer_to_json(
             "kind": "infeasible",
             "chain": chain.name,
             "reason": answer.kind,
-            "witness": answer.witness,
+            "message": answer.witness,
             "best": best,
             "pairs": pairs_to_json(chain, matrix),
         }
@@ -262,7 +262,7 @@ def plan_to_json(plan: Plan, matrix: Sequence[Sequence[Verdict | None]]) -> Json
         "candidates": [asdict(server) for server in plan.servers],
         "rate_pps": chain.rate_pps,
         "slo_p99_us": chain.slo_p99_us,
-        "replies_meet": [chain.nfs[index].name for index in functions_back(chain)],
+        "return_nfs": [chain.nfs[index].name for index in functions_back(chain)],
         "cautions": cautions_of(chain),
         "split": split_to_json(chain, plan.split) if plan.split else None,
     }

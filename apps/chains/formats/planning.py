@@ -196,7 +196,7 @@ def graph_words(root: Mapping[str, Any]) -> str:
 def plan_lines(plan: Mapping[str, Any]) -> Iterator[str]:
     """Yield a plan, or why there is none, in lines for people."""
     if plan["kind"] == "infeasible":
-        yield f"no plan ({plan['reason']}): {plan['witness']}"
+        yield f"no plan ({plan['reason']}): {plan['message']}"
     else:
         yield f"hybrid      {graph_words(plan['root'])}"
         yield f"sequential  {graph_words(plan['sequential_root'])}"

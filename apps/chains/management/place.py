@@ -73,7 +73,7 @@ def place_handle(command: BaseCommand, options: Mapping[str, Any]) -> None:
     command.stdout.write(
         json.dumps(content, allow_nan=False) if options["json"] else "\n".join(placement_lines(content))
     )
-    if content["kind"] == "infeasible" or content["refused"]:
+    if content["kind"] == "infeasible" or content["rejected"]:
         raise SystemExit(1)
 
 

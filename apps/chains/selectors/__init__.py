@@ -29,7 +29,6 @@ from apps.chains.events import (
     SteeringData,
 )
 from apps.chains.formats.plan_json import node_formula, with_hazards
-from apps.chains.formats.standard_names import with_standard_names
 from apps.chains.mapping import definition_shown, planned_chain, rule_of
 from apps.chains.models import (
     DRIFT,
@@ -188,7 +187,7 @@ def plan_data(row: Plan, implementations: Mapping[str, str] | None = None) -> di
     """
     by_type = implementations_by_type() if implementations is None else implementations
     return {
-        **with_standard_names(with_hazards(row.content, row.inputs.get("nfs", ()), by_type)),
+        **with_hazards(row.content, row.inputs.get("nfs", ()), by_type),
         "id": row.pk,
         "chain": row.chain.name,
         "chain_version": row.chain_version,
@@ -244,7 +243,7 @@ def placement_summary(row: ChainPlacement) -> dict[str, Any]:
         "gaps": content.get("gaps"),
         "moved_buckets": row.moved_buckets,
         "kept_buckets": content.get("kept_buckets", 0),
-        "message": content.get("witness", ""),
+        "message": content.get("message", ""),
         "previous": row.previous_id,
         "took_s": row.took_s,
         "created_at": row.created_at.isoformat(),
@@ -254,12 +253,8 @@ def placement_summary(row: ChainPlacement) -> dict[str, Any]:
 
 def placement_data(row: ChainPlacement) -> dict[str, Any]:
     """Return a placement with who is where, and how that differs from the one before."""
-    rejected = [with_standard_names(chain) for chain in row.content.get("refused", [])]
-    return (
-        with_standard_names(row.content)
-        | placement_summary(row)
-        | {"rejected": rejected, "request": row.asked}
-    )
+    content: dict[str, Any] = row.content
+    return content | placement_summary(row) | {"rejected": content.get("rejected", []), "request": row.asked}
 
 
 def plan_summary(row: Plan) -> dict[str, Any]:
@@ -276,7 +271,7 @@ def plan_summary(row: Plan) -> dict[str, Any]:
         "created_by": row.created_by,
         "p99_us": content["prediction"]["p99_us"] if row.is_feasible else None,
         "sequential_p99_us": content["sequential"]["p99_us"] if row.is_feasible else None,
-        "message": content.get("witness", ""),
+        "message": content.get("message", ""),
     }
 
 

@@ -60,7 +60,7 @@ def plan_check(plan: Plan) -> dict[str, int]:
             is not there.
     """
     if not plan.is_feasible:
-        raise InvalidInputError("plan", f"is infeasible: {plan.content.get('witness', '')}")
+        raise InvalidInputError("plan", f"is infeasible: {plan.content.get('message', '')}")
     chain = planned_chain(plan)
     types = {row.slug: row for row in NfType.objects.filter(slug__in=[nf.type for nf in chain.nfs])}
     for index, nf in enumerate(chain.nfs):

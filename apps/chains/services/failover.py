@@ -130,7 +130,7 @@ def _begin(live: Deployment, loss: ServerLoss) -> None:
     plan = plan_without_servers(row=live, excluded=excluded, reason=reason, moved=moved)
     if not plan.is_feasible:
         notes = [f"{device.name} {why}." for device, why in avoided.items() if device.name not in lost]
-        raise InvalidInputError("", " ".join([plan.content["witness"], *notes]))
+        raise InvalidInputError("", " ".join([plan.content["message"], *notes]))
     state = lost_state(live.plan, plan)
     params = {
         "chain": live.chain.name,

@@ -18,5 +18,5 @@ def run(job: JobHandle) -> dict[str, Any]:
         ask=placement_ask_parse(job.params), actor=job.user, job_id=uuid.UUID(job.id), progress=progress
     )
     words = f"{row.admitted_count} chains placed, {row.refused_count} rejected"
-    job.progress(1.0, words if row.is_feasible else f"no feasible placement: {row.content['witness']}")
+    job.progress(1.0, words if row.is_feasible else f"no feasible placement: {row.content['message']}")
     return {"placement": row.pk, "is_feasible": row.is_feasible}

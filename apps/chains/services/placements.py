@@ -121,7 +121,7 @@ def placement_make(
             defaults={
                 "is_feasible": not isinstance(answer, Infeasible),
                 "admitted_count": len(content.get("chains", ())),
-                "refused_count": len(content.get("refused", task.demands)),
+                "refused_count": len(content.get("rejected", task.demands)),
                 "moved_buckets": content.get("moved_buckets", 0),
                 "content": content,
                 "asked": ask.as_json(),

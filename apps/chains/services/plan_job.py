@@ -40,7 +40,7 @@ def run(job: JobHandle) -> dict[str, Any]:
             raise InvalidInputError("placement", f"must be a placement that admits {chain.name}")
     reason = f"placement {number}" if placed else ""
     plan = plan_make(chain=chain, actor=job.user, reason=reason, job_id=uuid.UUID(job.id), placed=placed)
-    words = "planned" if plan.is_feasible else f"no feasible plan: {plan.content['witness']}"
+    words = "planned" if plan.is_feasible else f"no feasible plan: {plan.content['message']}"
     job.progress(1.0, words)
     return {"plan": plan.pk, "is_feasible": plan.is_feasible}
 

@@ -267,7 +267,7 @@ def _answer(
             "kind": "infeasible",
             "chain": chain.name,
             "reason": "capacity",
-            "witness": "No chain server is available. Add one at this site, or check the page Chain devices.",
+            "message": "No chain server is available. Add one at this site, or check the page Chain devices.",
             "best": None,
             "pairs": pairs_to_json(chain, matrix),
         }
@@ -283,7 +283,7 @@ def _answer(
 
 
 def _log(plan: Plan) -> None:
-    words = plan.content.get("witness", "")
+    words = plan.content.get("message", "")
     event_publish(
         type="chains.plan_ready" if plan.is_feasible else "chains.plan_refused",
         at_s=plan.created_at.timestamp(),

@@ -8,7 +8,6 @@ from rest_framework.request import Request
 from rest_framework.views import APIView
 
 from apps.chains.formats.definition import Definition, definition_parse
-from apps.chains.formats.standard_names import with_standard_names
 from apps.chains.mapping import definition_shown
 from apps.chains.models import DRIFT, Chain
 from apps.chains.selectors import plan_data, plan_list
@@ -31,7 +30,7 @@ class DraftPart(APIView):
         if request.query_params.get("part") == "pairs":
             pairs = pairs_context(pairs_analyse(definition=definition))
             return render(None, "chains/parts/pair_matrix.html", {"pairs": pairs})
-        proposal = proposal_context(with_standard_names(plan_what_if(definition=definition)))
+        proposal = proposal_context(plan_what_if(definition=definition))
         return render(None, "chains/parts/proposal.html", {"proposal": proposal})
 
 

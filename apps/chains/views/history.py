@@ -25,7 +25,7 @@ def history_part(request: HttpRequest, chain: Chain) -> HttpResponse:
     live = deployment.plan if deployment and deployment.is_active else None
     columns = _plan_columns(live, can_operate=can_operate)
     plans = plan_list(chain=chain.name).defer("inputs")
-    listing = listing_of(request, plans, columns, find_in=["id", "reason", "created_by", "content__witness"])
+    listing = listing_of(request, plans, columns, find_in=["id", "reason", "created_by", "content__message"])
     shown = {
         "plans": Table("plans", "Plans", columns, listing, "No plans yet.", key=lambda plan: plan.pk),
         "versions": _versions_table(chain, can_operate=can_operate),
@@ -58,7 +58,7 @@ def _plan_columns(live: Plan | None, *, can_operate: bool) -> list[Column]:
         Column("Version", "version", "chain_version", is_number=True),
         Column("Predicted p99", "p99", "content__prediction__p99_us", is_number=True, cell=_p99),
         Column("vs. sequential", is_number=True, cell=_gain),
-        Column("Note", cell=lambda plan: plan.reason or plan.content.get("witness")),
+        Column("Note", cell=lambda plan: plan.reason or plan.content.get("message")),
         Column("Created", cell=lambda plan: when_and_who(plan.created_at, plan.created_by)),
         Column("Compare", cell=_compare_box),
     ]

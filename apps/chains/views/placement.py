@@ -72,7 +72,7 @@ def _verdict(row: ChainPlacement | None) -> Verdict:
         "Computed {} in {}.", cell_html(when_and_who(row.created_at, row.created_by)), _took(row)
     )
     if not row.is_feasible:
-        return Verdict("down", Badge("failed", "no placement"), cell_html([row.content["witness"], made]))
+        return Verdict("down", Badge("failed", "no placement"), cell_html([row.content["message"], made]))
     total = row.admitted_count + row.refused_count
     text = f"{row.admitted_count} of {total} chains admitted, each predicted to meet its p99 target."
     if row.previous_id:

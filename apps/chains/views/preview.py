@@ -62,7 +62,7 @@ def _requested_plan(request: HttpRequest, chain: Chain) -> Plan:
 
 def _obstacle(plan: Plan) -> str:
     if not plan.is_feasible:
-        return str(plan.content["witness"])
+        return str(plan.content["message"])
     try:
         plan_check(plan)
         change_check(plan.chain)

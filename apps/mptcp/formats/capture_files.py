@@ -20,7 +20,6 @@ from apps.mptcp.engine.packets.records import PacketRecords
 from apps.mptcp.engine.packets.report import DecodeReport
 from apps.mptcp.formats.capture_options import CaptureOptions, Filter
 from apps.mptcp.formats.coverage import coverage_ratio, duplicate_ratio
-from apps.mptcp.formats.messages import with_message
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.captures import open_capture
 
@@ -85,7 +84,7 @@ class FileAnswer:
                 "subflow_count": sum(counts),
             },
             "connections": connections,
-            "alarms": [with_message(alarm) for alarm in self.alarms],
+            "alarms": list(self.alarms),
         }
 
 
@@ -179,7 +178,8 @@ def connection_json(connection: Connection) -> dict[str, Any]:
         "coverage_ratio": [coverage_ratio(ratio) for ratio in connection.coverage],
         "duplicate_ratio": [duplicate_ratio(ratio) for ratio in connection.coverage],
         "tokens": [f"{token:08x}" for token in connection.tokens],
-        "fallback": None if connection.fallback is None else with_message(connection.fallback._asdict()),
+        "fallback": connection.fallback
+        and {"at_s": connection.fallback.at_s, "message": connection.fallback.words},
         "subflows": [
             _subflow_json(subflow, [one.flow for one in connection.subflows if one.same_as == subflow.id])
             for subflow in connection.subflows

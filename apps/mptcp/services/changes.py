@@ -65,7 +65,7 @@ def _row(change: Change, rows: Mapping[int, Connection], flows: Mapping[int, dic
         other = rows.get(change.other)
         data["other"] = other.pk if other else None
     if change.alarm is not None:
-        data |= {"alarm": change.alarm.value, "words": change.words}
+        data |= {"alarm": change.alarm.value, "message": change.words}
     row = rows.get(change.connection)
     return ChangeLog(kind=change.kind.value, connection=row, data=data, at_s=change.at_s)
 

@@ -145,6 +145,7 @@ def _caught_up(domain: AssociationDomain) -> _Held:
 
 
 def _restored(domain: AssociationDomain) -> _Held:
+    """The snapshot is a cache of the engine's working memory. Connections and their evidence are rows, and stay."""
     if domain.snapshot is None:
         return _Held(START, Association())
     try:

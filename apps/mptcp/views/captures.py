@@ -13,7 +13,6 @@ from django.utils.html import format_html
 
 from apps.mptcp.charts import accuracy_data
 from apps.mptcp.formats.capture_options import CaptureOptions
-from apps.mptcp.formats.messages import with_message
 from apps.mptcp.models import Capture, CaptureState
 from apps.mptcp.selectors import capture_list, connection_search, measured_captures
 from apps.mptcp.views import cells
@@ -177,6 +176,6 @@ def _facts(row: Capture) -> Iterator[tuple[str, str]]:
     for key, title in COUNTS_BY_KIND.items():
         counts = report.get(key, {}).items()
         yield title, ", ".join(f"{kind.replace('_', ' ')} {count:,}" for kind, count in counts)
-    yield "Alarms", "; ".join(with_message(alarm)["message"] for alarm in report.get("alarms", ()))
+    yield "Alarms", "; ".join(alarm["message"] for alarm in report.get("alarms", ()))
     yield "SHA-256", format_html("<code>{}</code>", row.sha256)
     yield "Uploaded", _uploaded(row)

@@ -69,7 +69,7 @@ def test_plans_and_placements_use_only_servers_with_the_type(fabric):
     report(fabric["dc-server-2"])
     installed_types_record(event=old)  # delivered again
     message = "guard needs the NF type guard, which is not installed on any available server"
-    assert message in plan_make(chain=chain).content["witness"]
+    assert message in plan_make(chain=chain).content["message"]
     assert message in json.dumps(placement_make(ask=PlacementAsk()).content)
 
 

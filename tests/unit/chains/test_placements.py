@@ -86,9 +86,9 @@ def test_who_is_refused_is_told_why_and_weights_decide(client: Client) -> None:
         chain_make(name, ("ids",), rate_pps=100_000)
     placement = placement_make(ask=PlacementAsk(weights={"gold": 5.0}))
     assert [row["name"] for row in placement.content["chains"]] == ["gold"]
-    (refused,) = placement.content["refused"]
+    (refused,) = placement.content["rejected"]
     assert (refused["name"], refused["reason"]) == ("bulk", "capacity")
-    assert "needs at least 6.67 cores" in refused["witness"]
+    assert "needs at least 6.67 cores" in refused["message"]
     assert Event.objects.get(type="chains.placement_ready").severity == "warning"
 
 
@@ -101,7 +101,7 @@ def test_chains_that_stay_keep_their_cores(client: Client) -> None:
     assert sum(row["cores"] for row in placement["servers"]) < 12
     everything = placement_make(ask=PlacementAsk()).content
     assert sum(row["cores"] for row in everything["servers"]) == 12
-    assert {row["name"] for row in everything["chains"]} | {row["name"] for row in everything["refused"]} == {
+    assert {row["name"] for row in everything["chains"]} | {row["name"] for row in everything["rejected"]} == {
         "live", "fresh",
     }  # fmt: skip
 

@@ -152,7 +152,7 @@ def test_only_the_fabric_limits_a_servers_rate(catalogue: None) -> None:
     slow_link(box, "fabric", "lan")
     plan = plan_make(chain=chain)
     assert (plan.is_feasible, plan.content["reason"]) == (False, "link")
-    assert "has 10.0 Mbit/s" in plan.content["witness"]
+    assert "has 10.0 Mbit/s" in plan.content["message"]
     assert plan.content["best"]["candidates"][0]["link_bps"] == 10**7
 
 
@@ -167,7 +167,7 @@ def test_an_unbounded_latency_is_no_plan(fabric: Devices, monkeypatch: pytest.Mo
     monkeypatch.setattr(routes, "predict", lambda *given: replace(predict(*given), p99_us=math.inf))
     plan = plan_make(chain=runnable(types=("monitor",), instances=2))
     assert not plan.is_feasible
-    assert "would be overloaded" in plan.content["witness"]
+    assert "would be overloaded" in plan.content["message"]
 
 
 def test_other_chains_use_up_cores(fabric: Devices) -> None:

@@ -184,7 +184,7 @@ def _chain_things() -> dict[str, Any]:
     content: dict[str, Any] = {
         "kind": "infeasible",
         "reason": "capacity",
-        "witness": "no server",
+        "message": "no server",
         "pairs": [],
         "best": None,
     }
@@ -193,7 +193,7 @@ def _chain_things() -> dict[str, Any]:
     deployment = Deployment.objects.create(
         chain=chain, plan=plan, epoch=1, status="failed", is_installed=True, device_ids={"classifier": box.pk}
     )
-    nowhere = {"kind": "infeasible", "reason": "capacity", "witness": "There is no server at hand."}
+    nowhere = {"kind": "infeasible", "reason": "capacity", "message": "There is no server at hand."}
     placement = ChainPlacement.objects.create(is_feasible=False, content=nowhere)
     rule_set, block_list = RuleSet.objects.create(name="public"), BlockList.objects.create(name="ads")
     override = SignatureOverride.objects.create(sid=1, action="drop")

@@ -131,7 +131,7 @@ class CaptureAssociation:
                 self.alarm_count += 1
                 if len(self.alarms) < ALARMS_KEPT:
                     self.alarms.append(
-                        {"kind": change.alarm.value, "words": change.words, "at_s": change.at_s}
+                        {"kind": change.alarm.value, "message": change.words, "at_s": change.at_s}
                     )
 
 
