@@ -1,4 +1,4 @@
-"""``cluster`` in the admin: keys and passwords are write-only."""
+"""``cluster`` in the admin."""
 
 from typing import Any
 
@@ -6,31 +6,16 @@ from django.contrib import admin
 from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponseRedirect
 
-from apps.cluster.forms import ClusterForm
 from apps.cluster.models import Cluster, ClusterMember
-from apps.cluster.services.clusters import cluster_delete, cluster_save
+from apps.cluster.services.clusters import cluster_delete
 from nfvportal.portal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
-from nfvportal.portal.inventory.tables.table_admin import AS_WORDS
 
 
 @admin.register(Cluster)
 class ClusterAdmin(MovedAdmin):
-    """Clusters; everything is saved by the service."""
+    """The list of clusters."""
 
     section = "cluster.clusters"
-    form = ClusterForm
-    fields = (
-        "name",
-        "kind",
-        "endpoints",
-        "ca_certificate",
-        "client_certificate",
-        "client_key",
-        "user",
-        "password",
-        "tries_writes",
-    )
-    formfield_overrides = AS_WORDS
     list_display = ("name", "kind", "endpoints", "leader", "read_at")
     search_fields = ("name",)
 
@@ -38,14 +23,10 @@ class ClusterAdmin(MovedAdmin):
         self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
     ) -> Any:
         """A cluster that the portal has deployed is changed on its own page."""
-        row = self.get_object(request, object_id) if object_id and request.method == "GET" else None
+        row = self.get_object(request, object_id) if object_id else None
         if row is not None and hasattr(row, "deployment"):
             return HttpResponseRedirect(f"/cluster/{row.pk}/")
         return super().changeform_view(request, object_id, *args, **kwargs)
-
-    def save_model(self, request: HttpRequest, obj: Cluster, form: Any, change: bool) -> None:
-        """Save with an audit entry."""
-        cluster_save(cluster=obj, secrets=form.secrets(), actor=request.user)
 
     def delete_model(self, request: HttpRequest, obj: Cluster) -> None:
         """Delete with an audit entry."""

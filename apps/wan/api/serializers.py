@@ -2,7 +2,6 @@
 
 from typing import Any, cast
 
-from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from apps.wan.events import LINK_STATES
@@ -132,7 +131,6 @@ class VirtualSubnetSerializer(SubnetSerializer):
         fields = ("id", "pair", *SubnetSerializer.Meta.fields)  # type: ignore[assignment]
 
 
-@extend_schema_serializer(deprecate_fields=["name_servers"])
 class SitePairSerializer(StrictModelSerializer):
     """A site pair. ``gateway_a`` is at the branch, ``gateway_b`` at the headquarters; links are given by name."""
 

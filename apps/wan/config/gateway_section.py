@@ -15,8 +15,8 @@ class GatewaySection(Section):
     by_site = "read"
     fixed = ("gateway",)
     device_field = "gateway"
-    tab: ClassVar[str] = "wan"
+    tab: ClassVar[str] = "wan/"
 
     def page_of(self, row: Any) -> str:
         """Return the site's page."""
-        return f"/sites/{row.gateway.site_id}/#{self.tab}"
+        return f"/sites/{row.gateway.site_id}/{self.tab}"

@@ -55,7 +55,7 @@ class Networks(_LanSection):
     """LAN networks, with their zone and DHCP settings."""
 
     serializer = lan.LanNetworkSerializer
-    tab = "networks"
+    tab = "lan/"
     bulk_path = "gateway__site"
     individual = ("address", "address6", "dhcp_range")
     port_fields = ("interface",)
@@ -121,14 +121,14 @@ class DhcpReservations(_LanSection):
     serializer = lan.DhcpReservationSerializer
     key = ("gateway", "mac")
     address_fields, has_local_addresses = ("address",), True
-    tab = "dhcp"
+    tab = "lan/#dhcp-reservations"
 
 
 class PortForwards(_LanSection):
     """Ports of hosts that are published on a public address."""
 
     serializer = lan.PortForwardSerializer
-    tab = "firewall"
+    tab = "security/"
     bulk_path = "gateway__site"
     individual = ("target",)
     address_fields = ("target", "sources")
@@ -176,7 +176,7 @@ class Settings(_LanSection):
 
     serializer = lan.LanSettingsSerializer
     key = ("gateway",)
-    tab = "dhcp"
+    tab = "lan/#dns"
     bulk_path = "gateway__site"
     steps = (
         Step("Zone policy", ["gateway", "zone_policy"]),

@@ -173,7 +173,7 @@ class SitePair(InternetSettings, BondingSettings):
         blank=True,
         validators=[validate_name_servers],
         help_text='If set, e.g. ["10.20.0.53"], the branch gateway serves DHCP from the upper half of the '
-        "default subnet and advertises all IPv6 subnets. Deprecated: add a network on the site's page instead.",
+        "default subnet and advertises all IPv6 subnets. It skips subnets that are networks of the site.",
     )
 
     # The newest map and its number, on rows of ``specs.described_pairs``; ``None``: there is none yet.

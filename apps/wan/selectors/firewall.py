@@ -134,5 +134,5 @@ def denial_findings(site: Site, period: Period, addresses: Sequence[str]) -> Ite
             last.timestamp(),
             message,
             evidence,
-            f"{site.get_absolute_url()}#firewall",
+            f"{site.get_absolute_url()}security/",
         )

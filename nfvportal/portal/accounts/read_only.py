@@ -46,14 +46,12 @@ class WholeAdmin(GuardedAdmin):
 
 
 class MovedAdmin(WholeAdmin):
-    """A list whose forms are the portal's own pages of a configuration section. Scripts may still post here."""
+    """A list whose forms are the portal's own pages of a configuration section."""
 
     section: str
 
     def changeform_view(
         self, request: HttpRequest, object_id: str | None = None, *args: Any, **kwargs: Any
     ) -> Any:
-        """Lead to the object's form, or take the admin's deprecated one."""
-        if request.method == "POST":
-            return super().changeform_view(request, object_id, *args, **kwargs)
+        """Lead to the object's form."""
         return HttpResponseRedirect(f"/config/objects/{self.section}/{quote(object_id or 'add', safe='')}/")

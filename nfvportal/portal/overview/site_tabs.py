@@ -29,22 +29,7 @@ CORE_PARTS: Final = (
     SitePart("History", f"{_HERE}.site_parts:events", 830),
 )
 # Other pages have these addresses below a site's.
-TAKEN_NAMES: Final = frozenset({"", "edit", "remove", "timeline", "explain", "findings"})
-# TABLE: fragment of a released address -> the tab, and the element on it, that it leads to.
-FORMER_FRAGMENTS: Final = {
-    "wan": ("wan", ""),
-    "networks": ("lan", ""),
-    "dhcp": ("lan", "dhcp-leases"),
-    "firewall": ("security", ""),
-    "usage": ("traffic", "top-hosts"),
-    "links": ("devices", "links"),
-    "changes": ("history", "changes"),
-    "events": ("history", "events"),
-    "history": ("wan", "failovers"),
-    "internet": ("wan", "internet"),
-    "qos": ("traffic", ""),
-    "settings": ("wan", "settings"),
-}
+TAKEN_NAMES: Final = frozenset({"", "edit", "remove", "explain", "findings"})
 
 
 @dataclass(slots=True)
@@ -104,9 +89,8 @@ def tabs_of(site: Site, user: AnyUser) -> tuple[dict[str, Tab], list[str]]:
 
 
 def fragment_targets(site: Site, tabs: dict[str, Tab]) -> dict[str, str]:
-    """Return fragment of the summary's address -> the address that it stands for."""
-    former = {name: tab_url(site.pk, *place) for name, place in FORMER_FRAGMENTS.items() if place[0] in tabs}
-    return former | {name: tab_url(site.pk, tab.name) for tab in tabs.values() for name in tab.fragments}
+    """Return the name of each plugin's tab -> its address. A plugin links to its tab by a fragment."""
+    return {name: tab_url(site.pk, tab.name) for tab in tabs.values() for name in tab.fragments}
 
 
 def _name(text: str) -> str:

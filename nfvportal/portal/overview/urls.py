@@ -10,7 +10,6 @@ urlpatterns = [
     path("sites/", views.sites, name="sites"),
     path("sites/<int:pk>/", views.site, name="site"),
     path("sites/<int:pk>/history/", views.site, {"tab": "history"}, name="site-timeline"),
-    path("sites/<int:pk>/timeline/", views.moved_to_tab, {"tab": "history"}),
     path("sites/<int:pk>/explain/", explain, name="site-explain"),
     path("sites/<int:pk>/findings/", timeline_views.findings, name="site-findings"),
     path("sites/<int:pk>/edit/", views.site_edit, name="site-edit"),

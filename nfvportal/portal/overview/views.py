@@ -14,7 +14,7 @@ from nfvportal.portal.config.changes.pages import object_page
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.overview.dashboard import dashboard
 from nfvportal.portal.overview.search import search_all
-from nfvportal.portal.overview.site_page import site_response, tab_redirect, visible_site
+from nfvportal.portal.overview.site_page import site_response, visible_site
 from nfvportal.portal.overview.site_status import BADGES, RANKS, site_statuses, state_counts
 from nfvportal.portal.overview.site_tabs import SUMMARY, declared_tabs
 from nfvportal.portal.web.pages.listing import MAX_FIND_CHARS, Choice, Column, listing_of
@@ -73,12 +73,6 @@ def _add_url() -> str:
 def site(request: HttpRequest, pk: int, tab: str = SUMMARY) -> HttpResponse:
     """Show a site's state, and one tab of what the core and the apps have there."""
     return site_response(request, visible_site(request.user, pk), tab)
-
-
-@role_required(Role.VIEWER, by_site=True)
-def moved_to_tab(request: HttpRequest, pk: int, tab: str, anchor: str = "") -> HttpResponse:
-    """Lead from the address of a former page to the tab that replaced it."""
-    return tab_redirect(request, visible_site(request.user, pk).pk, tab, anchor)
 
 
 @role_required(Role.ADMIN)

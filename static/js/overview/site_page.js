@@ -1,4 +1,4 @@
-// A site's page. Its tabs once were fragments of one address, which bookmarks still have.
+// A site's page. A fragment of its address may name the tab of a plugin.
 
 import "../fetched_page.js";
 
