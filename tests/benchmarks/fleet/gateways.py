@@ -4,7 +4,6 @@ Session, outbox, spool and ``Reporter`` are the product's. It reads calls of ``F
 """
 
 import asyncio
-import base64
 import contextlib
 import gc
 import json
@@ -21,15 +20,14 @@ from websockets.exceptions import WebSocketException
 
 from apps.wan.agent.lan.part import LEASES_AGAIN_S
 from apps.wan.agent.links.site_pair import SAMPLE_EVERY_S, SAMPLE_INTERVALS
-from apps.wan.agent.telemetry.reporter import Reporter
-from apps.wan.formats.gateway_spec import parse_gateway_spec
 from nfvportal.agent import portal, roles
 from nfvportal.agent.path_watch import STALLED_CHECKS
 from nfvportal.agent.rollback import SETTLE_S
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.common import wire
+from tests.scripted.gateway import ROLE, ScriptedGateway
 
-ROLE, HOST_COUNT = "wan.gateway", 50
+HOST_COUNT = 50
 # The real part reports every 5 s. The portal gets the same sums, and this process has less to do.
 USAGE_EVERY_S = LEASES_AGAIN_S
 DESTINATIONS = [f"198.18.{100 + number // 100}.{100 + number % 100}" for number in range(300)]
@@ -41,28 +39,22 @@ def later(delay_s, function, *arguments):
     return asyncio.get_running_loop().call_later(delay_s, function, *arguments)
 
 
-class Gateway:
+class Gateway(ScriptedGateway):
     def __init__(self, context):
+        super().__init__(context)
         GATEWAYS[context.device] = self
-        self.reporter, self.is_branch = Reporter(context), context.device.startswith("b")
-        self.key = base64.b64encode(context.device.encode().ljust(32)).decode()
-        self.asked, self.pairs, self.links = (), {}, {}  # links: name -> state, direction and since
-        self.has_power, self.state_timer = True, None
+        self.has_power, self.is_sampling, self.state_timer = True, False, None
 
     async def apply(self, spec):
-        self.asked = parse_gateway_spec(spec, self.asked)
-        self.pairs = {each.name: each.spec for each in self.asked}
-        self.reporter.configure(list(self.pairs.values()), counts_usage=True)
-        if not self.links:
-            self.links = {
-                link.name: ("up", "", time.time()) for pair in self.pairs.values() for link in pair.links
-            }
+        self.configure(spec)
+        if not self.is_sampling:
+            self.is_sampling = True
             self.sample_s = max(
                 SAMPLE_EVERY_S, SAMPLE_INTERVALS * self.asked[0].spec.probe.interval_ms / 1000
             )
-            later(random.random() * self.sample_s, self.repeat, self.sample_s, self.sample_links)
+            later(random.random() * self.sample_s, self.repeat, self.sample_s, self.measure_links)
             if self.is_branch:
-                later(random.random() * USAGE_EVERY_S, self.repeat, USAGE_EVERY_S, self.sample_site)
+                later(random.random() * USAGE_EVERY_S, self.repeat, USAGE_EVERY_S, self.measure_site)
 
     async def close(self):
         self.reporter.close()
@@ -72,128 +64,50 @@ class Gateway:
         if self.has_power:
             sample(round(time.time(), 3))
 
-    def sample(self, rows):
-        self.reporter.sample({name: [row[name] for row in rows] for name in rows[0]})
+    def measure_links(self, at_s):
+        for link in self.links.values():
+            noise = random.random()
+            link.rtt_ms, link.rx_bps = round(18 + noise, 3), int(2e5 + 4e6 * noise)
+            link.tx_bps = link.rx_bps // 4
+        self.sample_links(at_s, self.sample_s)
 
-    def sample_links(self, at_s):
-        rows = []
-        for link, (state, _, _) in self.links.items():
-            is_up, noise = state == "up", random.random()
-            bps = int(2e5 + 4e6 * noise) * is_up
-            rtt_ms, jitter_ms, gap_ms = (round(base + noise, 3) if is_up else None for base in (18, 0, 50))
-            rows.append({
-                "at_s": at_s, "interval_s": self.sample_s, "link": link, "state": state, "rtt_ms": rtt_ms,
-                "jitter_ms": jitter_ms, "loss_ratio": float(not is_up), "rx_bps": bps, "tx_bps": bps // 4,
-                "peer_rx_bps": bps // 2, "probe_gap_ms_max": gap_ms,
-            })  # fmt: skip
-        self.sample(rows)
-
-    def sample_site(self, at_s):
+    def measure_site(self, at_s):
         lan = self.asked[0].spec.virtual_subnets[0].prefix.rpartition(".")[0]
         hosts = [f"{lan}.{130 + number}" for number in range(HOST_COUNT)]
-        top = {
-            kind: [[each, random.getrandbits(22), random.getrandbits(18)] for each in addresses]
-            for kind, addresses in (("hosts", hosts), ("destinations", random.sample(DESTINATIONS, 50)))
-        }
-        self.sample([{"at_s": at_s, "interval_s": USAGE_EVERY_S, **top}])
+        top = (
+            [[each, random.getrandbits(22), random.getrandbits(18)] for each in addresses]
+            for addresses in (hosts, random.sample(DESTINATIONS, 50))
+        )
+        self.sample_usage(at_s, USAGE_EVERY_S, *top)
         leases = [[f"02:00:00:00:01:{at:02x}", host, f"desk-{at}", 40_000] for at, host in enumerate(hosts)]
-        self.sample([{"at_s": at_s, "leases": leases}])
+        self.sample_hosts(at_s, leases)
         self.sample(
             [
-                {"host_mac": mac, "host_address": address, "seen_at_s": int(at_s)}
-                for at, (mac, host, *_) in enumerate(leases)
-                for address in (host, f"fe80::{at + 1:x}")
+                {"host_mac": mac, "host_address": f"fe80::{at + 1:x}", "seen_at_s": int(at_s)}
+                for at, (mac, *_) in enumerate(leases)
             ]
         )
 
-    def map_of(self, pair):
-        riding = {str(n): 3 - n if self.links[f"{pair}-wan{n}"][0] == "down" else n for n in (1, 2)}
-        return {
-            "map": {index: f"{pair}-wan{n}" for index, n in riding.items()},
-            "epoch": self.pairs[pair].epoch,
-        }
+    def report_state(self):
+        """As the real role, join the changes of a moment."""
 
-    def snapshot(self):
-        def link_state(name):
-            told = dict(zip(("state", "direction", "since_s"), self.links[name], strict=True))
-            return {
-                "name": name,
-                **told,
-                "multiplier": 3,
-                "flap_count": 0,
-                "hold_until_s": None,
-                "mtu_bytes": None,
-            }
-
-        tunnel = {"public_key": self.key, "is_up": True, "endpoint": "198.51.100.18:40000", "problem": ""}
-        state = {
-            "pairs": [
-                {"name": name, "links": [link_state(link.name) for link in pair.links], **self.map_of(name)}
-                | {"moves": [], "refused": {}, "routes_ok": True, "problem": ""}
-                for name, pair in self.pairs.items()
-            ],
-            # WireGuard repeats each handshake after two minutes.
-            "tunnels": [
-                {"link": link, **tunnel, "handshake_at_s": (time.time() - at % 120) // 120 * 120 + at % 120}
-                for at, link in enumerate(self.links)
-            ],
-            "health": {"findings": []},
-        }
-        if self.is_branch:
-            works = [link for link, told in self.links.items() if told[0] != "down"]
-            state["networks"] = [{"name": "lan", "has_carrier": True, "problem": ""}]
-            state["providers"] = [
-                {
-                    "link": link,
-                    "state": "up" if link in works else "down",
-                    "is_active": link == works[0],
-                    "has_route": True,
-                }
-                for link in self.links
-            ]
-        return state
-
-    def report_soon(self):
         def report():
             self.state_timer = None
-            self.reporter.emit("wan.gateway.state", self.snapshot())
+            ScriptedGateway.report_state(self)
 
         self.state_timer = self.state_timer or later(SAMPLE_EVERY_S, report)
 
     def emit(self, event, **data):
         EVENTS[event] += 1
-        self.reporter.emit(event, data)
+        super().emit(event, **data)
 
-    def set_link(self, pair, number, is_up):
-        link, other, now_s = f"{pair}-wan{number}", f"{pair}-wan{3 - number}", time.time()
-        since_s, self.links[link] = self.links[link][2], ("up", "", now_s) if is_up else ("down", "rx", now_s)
-        move = {"index": number, "from": other if is_up else link, "to": link if is_up else other}
-        facts = {"pair": pair, "link": link, "moves": [move], **self.map_of(pair)}
-        if is_up:
-            self.emit("wan.link_restored", up_at_s=now_s, down_s=now_s - since_s, hold_down_s=1.0, **facts)
-        else:
-            facts |= {"last_heard_at_s": now_s - 0.15, "detected_at_s": now_s, "acted_at_s": now_s}
-            self.emit(
-                "wan.link_failed", direction="rx", detection_ms=150, action_ms=0.2, flap_count=1, **facts
-            )
-        if self.is_branch:
-            self.report_soon()
+    def set_link(self, name, is_up):
+        super().set_link(name, is_up)
         if self.is_branch and not is_up:
-            bins = {"link": [link] * 220, "cut_at_s": [round(now_s - 0.15, 3)] * 220, "bytes": [5000] * 220}
-            later(
-                2.2,
-                self.reporter.sample,
-                {"at_s": [round(now_s - 2.35 + n / 50, 3) for n in range(220)], **bins},
-            )
-
-    def set_hearing(self, pair, is_heard):
-        links, now_s = [f"{pair}-wan1", f"{pair}-wan2"], time.time()
-        self.links |= dict.fromkeys(links, ("up", "", now_s) if is_heard else ("unknown", "rx", now_s))
-        if is_heard:
-            self.emit("wan.hearing_again", pair=pair, direction="rx")
-        else:
-            self.emit("wan.all_silent", pair=pair, links=links, since_s=now_s, direction="rx")
-        self.report_soon()
+            now_s = time.time()
+            bins = {"link": [name] * 220, "cut_at_s": [round(now_s - 0.15, 3)] * 220, "bytes": [5000] * 220}
+            times = {"at_s": [round(now_s - 2.35 + n / 50, 3) for n in range(220)]}
+            later(2.2, self.reporter.sample, times | bins)
 
 
 class Uplink(portal.Portal):
@@ -282,7 +196,7 @@ class Fleet:
             for pair in (each for each in gateway.pairs if each in wanted):
                 if gateway.is_branch and number == 1 and not is_up:
                     self.agents[name]._options.portal.fail(STALLED_CHECKS + random.random())
-                gateway.set_link(pair, number, is_up)
+                gateway.set_link(f"{pair}-wan{number}", is_up)
 
     def set_power(self, device, is_on):
         own = GATEWAYS[device]

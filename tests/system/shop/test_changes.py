@@ -1,4 +1,4 @@
-"""Previews, reverts and a staged change with real agents."""
+"""Previews and reverts with real agents."""
 
 import re
 from contextlib import ExitStack, suppress
@@ -13,7 +13,6 @@ from tests.support.form_pages import FormPage
 from tests.support.waiting import wait_until
 
 PAGES, TILL = "/wan/gateways/b1-gw", "10.11.40.9"
-GATEWAYS = ("b1-gw", "b2-gw", "hq-gw")
 
 
 def newest(operator):
@@ -104,47 +103,3 @@ def test_a_restored_network_and_uplink_carry_traffic(operator, network):
     with black_hole("isp1"):
         wait_reaches_headquarters()
     operator.wait_up()
-
-
-def test_a_staged_change_stops_at_the_site_that_it_breaks_and_one_revert_restores_all(operator):
-    def ports():
-        return [row["interface"] for row in operator.rows("wan/networks/") if row["name"] == "spare"]
-
-    for name in GATEWAYS:
-        ip(name, f"link add old0 type veth peer name {'other0' if name == 'hq-gw' else 'new0'}")
-        ip(name, f"link set {'other0' if name == 'hq-gw' else 'new0'} up")
-    sites = ["b1", "b2", "hq", *(f"s{number:02}" for number in range(17))]
-    document = {
-        "sites": [{"name": name, "tags": ["all"]} for name in sites],
-        "devices": [
-            {"name": f"{name}-gw", "site": name, "kind": "gateway", "roles": ["wan.gateway"]}
-            for name in sites[3:]
-        ],
-        "wan.networks": [
-            {
-                "gateway": f"{name}-gw",
-                "name": "spare",
-                "interface": "old0",
-                "address": f"10.99.{at}.1/24",
-                "has_dhcp": False,
-            }
-            for at, name in enumerate(sites)
-        ],
-    }
-    operator.call("config/apply", **document)
-    added = newest(operator)
-    for name in GATEWAYS:
-        operator.wait_applied(name)
-    page = FormPage(operator.browser, "/sites/change/?what=wan.networks:network&named=spare&tags=all")
-    page = FormPage(operator.browser, page.save(interface_mode="set", interface="new0", pause_s=1).location)
-    operator.wait(lambda: re.search("Rollout : (failed|succeeded)", page.load().text), "it ends")
-    assert re.search("stopped in stage 2 of 5.*hq-gw.*new0 does not exist", page.text), page.text
-    assert ports() == ["new0"] * 6 + ["old0"] * 14
-    revert(operator)
-    assert ports() == ["old0"] * 20
-    for name in GATEWAYS:
-        operator.wait_applied(name)
-    revert(operator, added)
-    for name in GATEWAYS:
-        operator.wait_applied(name)
-        ip(name, "link delete old0")

@@ -33,10 +33,4 @@ def test_document_is_complete_and_free_of_warnings_without_a_database(tmp_path: 
     served |= {(f"/api/v1/interfaces/actions/{name}/", "POST") for name in registry().actions}
     assert described == served
     assert document["components"]["schemas"]["Link"]["properties"]["a"] == {"type": "string"}
-    deprecated = {
-        f"{method.upper()} {address.removeprefix('/api/v1/')}"
-        for address, operations in document["paths"].items()
-        for method, operation in operations.items()
-        if operation.get("deprecated")
-    }
-    assert deprecated == set()
+    assert "deprecated" not in str(document).lower()

@@ -19,6 +19,7 @@ ACCEPTED = {
         "live topic health: removed",
         "page /alarms/silences/{}/delete/: removed",
         "page /config/netbox/{}/delete/: removed",
+        "page /sites/{}/timeline/: removed",
         "page /wan/gateways/{}/routing/change/: removed",
         *(
             f"POST /api/v1/cluster/clusters/{{}}/automatic/ request.repair: value '{value}' removed"

@@ -442,7 +442,7 @@ DOORS = {
 # What people may who are limited to some sites, as far as their role allows; all else is closed to them.
 BY_SITE = {
     *(f"{method} {path}" for path, rules in HISTORY.items() for method in rules),
-    *("GET /sites/{pk}/timeline/", "GET /wan/lan-hosts/", "GET /wan/lan-hosts/{pk}/"),
+    *("GET /wan/lan-hosts/", "GET /wan/lan-hosts/{pk}/"),
     *(f"{method} /wan/gateways/{{name}}/tools/" for method in ("GET", "POST")),
     *(f"{method} {path}" for path, rules in CHANGES.items() for method in rules),
     *(f"{method} {path}" for path, rules in REST.items() if "/config/changes/" in path for method in rules),

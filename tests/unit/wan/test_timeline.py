@@ -142,7 +142,7 @@ def test_a_new_rule_is_found_with_the_change_that_added_it(gateway, timeline):
 )
 def test_a_bad_range_is_named(pair, query):
     client, path = session_client("viewer"), f"/sites/{pair.gateway_a.site_id}/timeline/?{query}"
-    assert client.get(path, follow=True).status_code == 400
+    assert client.get(path.replace("timeline", "history")).status_code == 400
     assert query.partition("=")[0] in client.get(f"/api/v1/inventory{path}").json()["detail"]
 
 

@@ -16,7 +16,7 @@ from apps.wan.selectors import pair_snapshot
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.demo.services import lab_links
 from nfvportal.portal.inventory.models import Device, Site
-from nfvportal.portal.overview.site_tabs import FORMER_FRAGMENTS, tab_url
+from nfvportal.portal.overview.site_tabs import tab_url
 from tests.support.demo import pairs_make
 from tests.support.people import session_client
 
@@ -77,14 +77,6 @@ def test_a_branch_has_eight_tabs_and_only_charts_load_plotly(pair: SitePair, rol
 )
 def test_former_pages_lead_to_their_place(viewer: Client, pair: SitePair, old: str, new: str) -> None:
     assert viewer.get(f"/wan/{old}?a=1")["Location"] == f"/sites/{pair.gateway_a.site_id}/{new}"
-
-
-def test_every_former_fragment_leads_to_an_element(viewer: Client, pair: SitePair) -> None:
-    targets = viewer.get(tab_url(pair.gateway_a.site_id)).context["fragments"]
-    assert targets.keys() == FORMER_FRAGMENTS.keys()
-    for target in targets.values():
-        path, _, anchor = target.partition("#")
-        assert f' id="{anchor or "main"}"' in _page(viewer, path), target
 
 
 @pytest.mark.parametrize("end", ["gateway_a", "gateway_b"])

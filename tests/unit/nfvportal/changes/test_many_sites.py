@@ -1,6 +1,5 @@
-"""Staged changes without agents, and maintenance by tag. ``tests/system/shop/test_changes.py`` has real agents."""
+"""What a change of many sites stores, and maintenance by tag. ``tests/unit/scenarios`` has stages that fail."""
 
-import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -17,18 +16,17 @@ from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import run_job
 from nfvportal.portal.notices.models import Silence
 from nfvportal.portal.notices.recurrence import occurrences
-from tests.support.configuration import apply, exported
+from tests.support.configuration import apply
 from tests.support.form_pages import FormPage
 from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page
 from tests.unit.wan.shop_lan import branch_add, device, lan_of
 
 
-def roll_out(page, monkeypatch, after_stage=lambda: None):
+def roll_out(page, monkeypatch):
     def answer(*arguments):
         save(*arguments)
         devices_reconcile()
         DesiredState.objects.update(applied_revision=F("revision"), applied_ok=True)
-        after_stage()
 
     save = rollout._save
     monkeypatch.setattr(rollout, "_save", answer)
@@ -38,30 +36,6 @@ def roll_out(page, monkeypatch, after_stage=lambda: None):
     page.save(pause_s=0)
     run_job(str(Job.objects.get().pk))
     return Job.objects.get()
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("harm", "error"),
-    [
-        (lambda: DesiredState.objects.update(applied_revision=None), "depot-gw has not applied"),
-        (
-            lambda: DesiredState.objects.update(applied_ok=False, applied_error=wire.ROLLED_BACK),
-            "rolled the change back",
-        ),
-        (lambda: Device.objects.update(status="offline"), "depot-gw has gone offline"),
-        (
-            lambda: Alarm.objects.create(kind="wan.lan_fault", lasts=True, device_id=device("depot-gw").pk),
-            "New alarm",
-        ),
-    ],
-)
-def test_a_site_that_gets_worse_stops_the_later_stages(admin, monkeypatch, harm, error):
-    branch_add(admin, "depot", 12)
-    page = FormPage(admin, "/sites/change/?what=wan.site_pairs:qos&sites=shop&sites=depot")
-    job = roll_out(page.send(traffic_classes="voice", traffic_classes_mode="add"), monkeypatch, harm)
-    assert re.search(f"stage 1 of 2.*{error}", job.error)
-    assert [each["traffic_classes"] for each in exported("wan.site_pairs")] == [["voice"], []]
 
 
 @pytest.mark.slow

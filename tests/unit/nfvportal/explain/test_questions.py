@@ -12,8 +12,8 @@ from nfvportal.portal.fleet.southbound.session import DeliverAnswer, Ignore, Sen
 from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
 from tests.support.web import in_database
 from tests.unit.nfvportal.agent.echo import Echo
-from tests.unit.nfvportal.southbound.open_session import _open
-from tests.unit.nfvportal.southbound.served_agent import (
+from tests.unit.nfvportal.fleet.open_session import _open
+from tests.unit.nfvportal.fleet.served_agent import (
     _applied,
     _device,
     _status,

@@ -106,7 +106,7 @@ def test_a_bad_window_is_ignored_with_an_alarm(admin, fields, cause):
     for page in (
         "/",
         "/alarms/",
-        f"/sites/{site.pk}/timeline/",
+        f"/sites/{site.pk}/history/",
         "/wan/report/",
         "/api/v1/notifications/maintenance-windows/",
     ):

@@ -141,14 +141,11 @@ def test_the_tabs_of_a_plugin_follow_and_keep_their_fragments(app_enable: Callab
     assert list(tabs_of(client, lyon))[-3:] == ["History", "Fans", "Editor"]
     for name in ("fans", "edit"):
         assert "&lt;lyon&gt;" in text_of(client, fragments[name])
-    assert fragments["links"] == f"/sites/{lyon.pk}/devices/#links"
 
 
 def test_former_pages_lead_to_their_tabs_with_their_query() -> None:
     (lyon,) = sites_make(1)
     client, base = session_client("viewer"), lyon.get_absolute_url()
-    query = "?range=1h&address=10.0.0.1&address=10.0.0.2"
-    assert client.get(f"{base}timeline/{query}")["Location"] == f"{base}history/{query}"
     assert (
         client.get(f"{base}explain/?source=10.0.0.1")["Location"] == f"{base}tools/?source=10.0.0.1#explain"
     )

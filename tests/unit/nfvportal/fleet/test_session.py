@@ -31,7 +31,7 @@ from nfvportal.portal.fleet.southbound.session import (
     StoreApplied,
     StoreEvent,
 )
-from tests.unit.nfvportal.southbound.open_session import GW_A, HELLO, _open
+from tests.unit.nfvportal.fleet.open_session import GW_A, HELLO, _open
 
 EVENT = {
     "type": "event", "id": 17, "boot_id": "b1", "role": "wan.gateway", "event": "wan.link_failed", "at_s": 1.0,

@@ -28,16 +28,16 @@ from nfvportal.portal.inventory.models import DesiredState, Device, Site
 from nfvportal.portal.inventory.services import device_change_retry, device_token_rotate, entity_delete
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import WebServer, eventually, in_database, web_serve
-from tests.unit.nfvportal.southbound.served_agent import (
+from tests.unit.nfvportal.fleet.served_agent import (
     _applied,
     _device,
     _status,
     _want,
     running_agent,
 )
-from tests.unit.nfvportal.southbound.served_agent import _table as _table
-from tests.unit.nfvportal.southbound.served_agent import server as server
-from tests.unit.nfvportal.southbound.served_agent import token as token
+from tests.unit.nfvportal.fleet.served_agent import _table as _table
+from tests.unit.nfvportal.fleet.served_agent import server as server
+from tests.unit.nfvportal.fleet.served_agent import token as token
 
 pytestmark = pytest.mark.django_db(transaction=True)
 HELLO = {

@@ -12,7 +12,7 @@ from nfvportal.portal.fleet import consumers
 from nfvportal.portal.fleet.leases import lease_request
 from nfvportal.portal.inventory.models import QueuedSummary
 from tests.support.web import eventually, in_database
-from tests.unit.nfvportal.southbound.served_agent import (
+from tests.unit.nfvportal.fleet.served_agent import (
     _applied,
     _device,
     _status,

@@ -22,7 +22,7 @@ from nfvportal.portal.inventory.services import device_token_rotate
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import run_job
 from tests.support.web import eventually, in_database, web_serve
-from tests.unit.nfvportal.southbound.enrolled_agent import joined_agent, other_version
+from tests.unit.nfvportal.fleet.enrolled_agent import joined_agent, other_version
 
 pytestmark = pytest.mark.skipif(not shutil.which("ssh-keygen"), reason="needs openssh-client")
 

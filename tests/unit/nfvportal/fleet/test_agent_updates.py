@@ -20,7 +20,7 @@ from nfvportal.portal.jobs.models import Job, JobState
 from nfvportal.portal.jobs.runner import run_job
 from tests.support.waiting import wait_until
 from tests.support.web import eventually, in_database, web_serve
-from tests.unit.nfvportal.southbound.enrolled_agent import joined_agent, other_version
+from tests.unit.nfvportal.fleet.enrolled_agent import joined_agent, other_version
 
 
 @pytest.mark.slow
