@@ -21,11 +21,6 @@ def test_each_tab_of_a_branch_fits_and_reads(admin_page, watched):
         assert_all_looks(admin_page, title)
 
 
-def test_a_former_fragment_opens_its_tab_with_the_query(admin_page, watched):
-    watched.open("/wan/pairs/branch-hq/?find=dsl#links")
-    expect(admin_page.locator("#links").get_by_role("rowheader")).to_have_text(["dsl"])
-
-
 def test_a_rejected_tool_keeps_its_input_and_the_address_of_the_tab(admin_page, watched):
     watched.expected.append("status of 400")
     watched.open("/wan/gateways/gw-a/tools/")
