@@ -3,7 +3,7 @@ SETUP := @sh nfvportal/server/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test test-integration test-scenarios test-slow quick test-long test-walk test-vm test-controllers lint check docs bench paper screenshots lock clean
+.PHONY: help setup run test test-integration test-scenarios test-slow test-rest quick test-long test-walk test-vm test-controllers lint check docs bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
@@ -20,7 +20,7 @@ test: ## the linters, the fast tests, and a smoke test of each app on the demo
 	$(SETUP) test
 	@exec sh tests/run.sh test
 
-test-integration: ## tests/timing and tests/device: rates and gaps, agents and kernels
+test-integration: ## tests/device: agents and kernels
 	$(SETUP) test
 	@exec sh tests/run.sh integration
 
@@ -36,8 +36,12 @@ quick: ## test without mypy and the demo, and with few Hypothesis examples
 	$(SETUP) test
 	@HYPOTHESIS_PROFILE=quick exec sh tests/run.sh quick
 
-test-long: ## test and test-slow, with full repetition counts and a random Hypothesis search
-	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-slow
+test-rest: ## what CI leaves out: rates and gaps in tests/timing, and the tests marked long
+	$(SETUP) test
+	@exec sh tests/run.sh long
+
+test-long: ## test, test-slow and test-rest, with full repetition counts and a random Hypothesis search
+	@HYPOTHESIS_PROFILE=search PYTEST_TIMEOUT=0 $(MAKE) --keep-going --jobs=1 test test-slow test-rest
 
 test-walk: ## every pair of features, then random changes on three gateways, checked against a model of the manual (SEED=1 STEPS=200 PAIRS=yes)
 	$(SETUP) test

@@ -1,5 +1,5 @@
 #!/bin/sh
-# The test runner behind the Makefile: tests/run.sh lint|quick|test|integration|scenarios|slow. The Makefile does the set-up first.
+# The test runner behind the Makefile: tests/run.sh lint|quick|test|integration|scenarios|slow|long. The Makefile does the set-up first.
 # Every step runs even if an earlier one failed; the last line names the failed steps.
 set -u
 cd "$(dirname "$0")/.."
@@ -66,7 +66,6 @@ test)
     ;;
 integration)
     step kernels compile_kernels
-    run_tests timing tests/timing --part timing
     run_tests device tests/device --part device $PARALLEL "$WORKERS"
     ;;
 scenarios)
@@ -75,11 +74,15 @@ scenarios)
     ;;
 slow)
     step kernels compile_kernels
-    run_tests timing tests/timing --part timing
     run_tests queue --part system --part device --part slow $PARALLEL "$WORKERS"
     ;;
+long)
+    step kernels compile_kernels
+    run_tests timing tests/timing --part timing
+    run_tests long --part long $PARALLEL "$WORKERS"
+    ;;
 *)
-    echo "usage: $0 lint|quick|test|integration|scenarios|slow" >&2
+    echo "usage: $0 lint|quick|test|integration|scenarios|slow|long" >&2
     exit 2
     ;;
 esac

@@ -13,5 +13,5 @@ def examples(count: int) -> int:
 
 
 def repetitions(usual, *, long):
-    """Return ``long`` in ``make test-long``. It may repeat a scenario or scale it up, but must not add one."""
+    """Return ``long`` in ``make test-long``. It may repeat a scenario or scale it up."""
     return long if PROFILE == "search" else usual

@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 from xdist.scheduler import LoadGroupScheduling
 
-PARTS = ("fast", "slow", "device", "demo", "system", "timing")
+CI_PARTS = ("fast", "slow", "device", "demo", "system")
+PARTS = (*CI_PARTS, "timing", "long")
 DURATIONS = Path(__file__).with_name("durations.json")
 # Portals and labs use CPU time for as long as they run, so each further one that slows them down adds work.
 # This many workers begin with them. The others begin with unit tests, which only fill the pauses.
@@ -23,12 +24,21 @@ _worker_pids: list[int] = []
 
 
 def part_of(item) -> str:
-    """Return a test's folder. The demo is a part of its own, and unit tests are fast or slow."""
+    """Return a test's folder, unless it is marked ``long``. The demo is a part, and unit tests are fast or slow."""
+    if _is_long(item):
+        return "long"
     if item.nodeid.startswith("tests/system/demo/"):
         return "demo"
     if item.nodeid.startswith("tests/unit/"):
         return "slow" if item.get_closest_marker("slow") else "fast"
     return item.nodeid.removeprefix("tests/").partition("/")[0]
+
+
+def _is_long(item) -> bool:
+    """``long(unless=[...])`` leaves the cases in CI that have one of these IDs."""
+    marker = item.get_closest_marker("long")
+    ids = item.callspec.id.split("-") if hasattr(item, "callspec") else ()
+    return marker is not None and set(marker.kwargs.get("unless", ())).isdisjoint(ids)
 
 
 def batch_of(nodeid: str) -> str:

@@ -1,7 +1,11 @@
 """The simulated fleet of ``bench fleet``, at a small size: a whole portal, and a second server that is killed."""
 
+import pytest
+
 from tests.benchmarks.fleet.bed import fleet_bed
 from tests.benchmarks.fleet.suite import live_after_s, server_loss
+
+pytestmark = pytest.mark.long
 
 
 def test_a_page_gets_live_values_and_a_killed_server_loses_no_event():

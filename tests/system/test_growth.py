@@ -2,6 +2,8 @@
 
 from functools import partial
 
+import pytest
+
 from apps.wan.engine.pair_verdict import WORKING
 from tests.bed.agents import new_bed
 from tests.bed.client import Operator
@@ -11,6 +13,8 @@ from tests.bed.network import on
 from tests.bed.traffic import traffic, wait_answered
 from tests.support.examples import repetitions
 from tests.support.waiting import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.long
 
 SERVER, SERVER_6 = "10.20.0.10", "fd00:20::10"
 INTERFACES = "inventory/interfaces"

@@ -16,6 +16,8 @@ from tests.bed.portal import WholePortal
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.system.upgrades.installation import Installation, database_url, query
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def old(tmp_path, django_db_blocker):

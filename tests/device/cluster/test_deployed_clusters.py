@@ -93,6 +93,7 @@ def test_the_life_of_an_etcd_cluster(tmp_path):
         subprocess.run(["sh", "-c", backup], cwd=service.folder(second), check=True, timeout=PATIENCE_S)
 
 
+@pytest.mark.long
 def test_etcd_grows_and_drops_a_leader_without_an_agent(tmp_path):
     with deployed("etcd", tmp_path) as service:
         file, addresses = service.connection(), service.addresses

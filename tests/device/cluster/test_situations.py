@@ -152,6 +152,7 @@ def test_established_connections_outrank_all_probes(count: int) -> None:
 
 
 @sizes(3)
+@pytest.mark.long
 def test_dropped_large_packets_are_a_risk_until_a_log_stalls(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -166,6 +167,7 @@ def test_dropped_large_packets_are_a_risk_until_a_log_stalls(count: int) -> None
 
 
 @sizes(3)
+@pytest.mark.long
 def test_a_stalled_log_is_found_without_agents(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -182,6 +184,7 @@ def test_a_stalled_log_is_found_without_agents(count: int) -> None:
 
 
 @sizes(3)
+@pytest.mark.long
 def test_large_packets_dropped_everywhere_stop_all_writes(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -197,6 +200,7 @@ def test_large_packets_dropped_everywhere_stop_all_writes(count: int) -> None:
     ("remedy", "mtu_bytes", "probe_bytes"),
     [("mss clamping", 1200, [1200]), ("path mtu discovery", 1300, [1300]), ("fragments", 500, [552, 1280])],
 )
+@pytest.mark.long
 def test_a_small_mtu_that_tcp_adapts_to_is_no_fault(count, remedy, mtu_bytes, probe_bytes):
     with etcd_bed(count) as bed:
         if remedy == "mss clamping":
@@ -220,6 +224,7 @@ def test_a_small_mtu_that_tcp_adapts_to_is_no_fault(count, remedy, mtu_bytes, pr
 
 
 @sizes(3)
+@pytest.mark.long
 def test_recovery_is_not_predicted_for_long_when_no_probe_finds_the_cause(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -260,6 +265,7 @@ def test_a_delayed_poll_invents_no_election(count: int, monkeypatch: pytest.Monk
 
 
 @sizes(3)
+@pytest.mark.long
 def test_restarting_agents_and_changing_membership_fail_no_requests(count: int) -> None:
     with etcd_bed(count, "--strict-reconfig-check=false") as bed:
         bed.register()
@@ -283,6 +289,7 @@ def test_restarting_agents_and_changing_membership_fail_no_requests(count: int) 
 
 @sizes(3)
 @pytest.mark.parametrize("blocks_udp", [False, True])
+@pytest.mark.long
 def test_a_flapping_member_is_named_at_its_second_outage(count: int, blocks_udp: bool) -> None:
     with etcd_bed(count) as bed:
         for name in bed.hosts if blocks_udp else ():
@@ -356,6 +363,7 @@ def test_a_stopped_member_is_no_network_fault(count: int, how: signal.Signals) -
 
 
 @sizes(3)
+@pytest.mark.long
 def test_a_busy_cluster_has_no_stalled_log(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()

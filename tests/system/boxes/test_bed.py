@@ -3,11 +3,14 @@
 import os
 from pathlib import Path
 
+import pytest
+
 from tests.bed.boxes import cable_box, enrol_box
 from tests.bed.network import NAME_SERVER, add_machines, machines, pids_of, private_namespaces
 from tests.bed.processes import run
 
 
+@pytest.mark.long
 def test_a_scenario_leaves_no_chain_device_machine_or_program(bed, operator):
     add_machines("older")
     with bed.scenario():

@@ -106,6 +106,7 @@ class Changes:
         return [one["connections_established"] for one in counts if "connections_established" in one]
 
 
+@pytest.mark.long
 def test_connections_outlive_random_edits_scaling_and_restarts(bed, operator: Operator, box):
     on(
         "box-web",
@@ -146,6 +147,7 @@ def test_connections_outlive_random_edits_scaling_and_restarts(bed, operator: Op
 
 
 @pytest.mark.parametrize(("mode", "public"), [("transparent", "203.0.113.1"), ("routed", "192.0.2.9")])
+@pytest.mark.long(unless=["routed"])
 def test_one_machine_filters_translates_and_inspects(operator: Operator, box, mode, public):
     if mode == "transparent":
         on("box-web", "ip address add 10.1.0.1/24 dev eth0", f"ip route add {public} dev eth0")
@@ -175,6 +177,7 @@ def test_one_machine_filters_translates_and_inspects(operator: Operator, box, mo
     operator.run_job(f"chains/chains/{mode}/remove")
 
 
+@pytest.mark.long
 def test_a_rollout_filters_at_every_site(bed, operator: Operator):
     shops = {}
     for number in range(repetitions(2, long=20)):

@@ -9,6 +9,7 @@ import threading
 import time
 from pathlib import Path
 
+import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
@@ -18,6 +19,8 @@ from tests.bed.network import Host
 from tests.support.examples import repetitions
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.long
 
 NAME, WEB = "shop31", ("10.1.0.20", 7000)
 COUNT, INVALID = repetitions(3000, long=45_000), 100

@@ -3,6 +3,8 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from nfvportal.sdk import Store
 from tests import CHECKOUT
 from tests.bed.agents import with_packages
@@ -13,6 +15,8 @@ from tests.bed.traffic import mirrored
 from tests.support.nf_packages import Environment
 from tests.support.store_bed import ETCD, succeeds
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.long
 
 SITES, BACKENDS = ("fw1", "fw2", "fw3"), ("etcd", "raft")
 

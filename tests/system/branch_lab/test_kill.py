@@ -50,6 +50,7 @@ def test_killed_worker_loses_no_job(branch: BranchLab, worker: str) -> None:
     assert all(link["fault"] is None for link in branch.lab.status()["links"])
 
 
+@pytest.mark.long
 def test_killed_valkey_loses_no_job_and_no_failover(branch: BranchLab) -> None:
     branch.wait_traffic()
     link = branch.busy_link()
@@ -75,6 +76,7 @@ def test_killed_postgres_loses_no_job_and_no_failover(branch: BranchLab) -> None
     wait_recorded(branch, link, cut_at_s)
 
 
+@pytest.mark.long
 def test_killed_web_the_gateways_act_alone_and_the_failover_appears_afterwards(branch: BranchLab) -> None:
     branch.wait_traffic()
     link = branch.busy_link()
@@ -87,6 +89,7 @@ def test_killed_web_the_gateways_act_alone_and_the_failover_appears_afterwards(b
     branch.lab.clear(link)
 
 
+@pytest.mark.long
 def test_killed_agent_converges_during_a_black_hole(branch: BranchLab) -> None:
     branch.wait_traffic()
     link = branch.busy_link()
@@ -115,6 +118,7 @@ def test_killed_agent_converges_during_a_black_hole(branch: BranchLab) -> None:
 @pytest.mark.parametrize(
     "name", repetitions(["postgres", "web"], long=["postgres", "valkey", "web", "worker-control", "beat"])
 )
+@pytest.mark.long
 def test_a_stopped_part_goes_on_and_nothing_is_lost(branch: BranchLab, name: str) -> None:
     """It lives, so nobody restarts it; it does not answer, so all others wait."""
     link = branch.busy_link()
@@ -125,6 +129,7 @@ def test_a_stopped_part_goes_on_and_nothing_is_lost(branch: BranchLab, name: str
     wait_until(lambda: told in branch.portal.output(), told)
 
 
+@pytest.mark.long
 def test_beat_and_engine_worker_come_back(branch: BranchLab) -> None:
     killed = {name: branch.portal.kill(name) for name in ("beat", "worker-engine")}
     for name, pid in killed.items():

@@ -70,6 +70,7 @@ def test_cards_show_what_an_operator_needs(wan_page: Page) -> None:
     expect(wan_page.locator("#pair-verdict")).to_have_attribute("data-state", "up")
 
 
+@pytest.mark.long
 def test_throughput_never_exceeds_the_bandwidth(wan_page: Page) -> None:
     shown = wan_page.evaluate("""async () => {
         const source = document.querySelector('script[src*="pair_page"]').src;
@@ -123,6 +124,7 @@ def log_in_by_keyboard(watched: WatchedPage, password: str) -> None:
     page.wait_for_url("**/sites/**")
 
 
+@pytest.mark.long
 def test_link_that_stays_down_is_an_alarm_and_a_failover_alone_is_none(
     wan_page: Page, lab: LabClient
 ) -> None:
@@ -163,6 +165,7 @@ def test_page_says_stale_while_the_web_process_is_gone(
     expect(card(wan_page, "fiber")).to_have_attribute("data-fresh", "live")
 
 
+@pytest.mark.long
 def test_page_says_stale_when_the_web_process_hangs(
     wan_page: Page, watched: WatchedPage, portal: WholePortal
 ) -> None:
@@ -182,6 +185,7 @@ def test_page_says_stale_when_the_web_process_hangs(
     expect(status).to_have_text("live")
 
 
+@pytest.mark.long
 def test_hung_agent_is_marked_and_comes_back(wan_page: Page, lab: LabClient) -> None:
     agents = {node["name"]: node["agent"] for node in lab.status()["nodes"]}
     pid = str(agents["gw-a"]["pid"])
@@ -197,6 +201,7 @@ def test_hung_agent_is_marked_and_comes_back(wan_page: Page, lab: LabClient) -> 
     expect(wan_page.locator("#pair-verdict")).to_have_attribute("data-state", "up")
 
 
+@pytest.mark.long
 def test_list_shows_what_is_wrong_first_and_is_filtered_by_typing(
     wan_page: Page, watched: WatchedPage, lab: LabClient
 ) -> None:
@@ -219,6 +224,7 @@ def test_list_shows_what_is_wrong_first_and_is_filtered_by_typing(
     expect(card(wan_page, "dsl")).to_have_attribute("data-state", "down")
 
 
+@pytest.mark.long
 def test_hosts_without_multipath_tcp_use_all_links_by_one_switch(wan_page: Page, lab: LabClient) -> None:
     open_tab(wan_page, "WAN")
     words = wan_page.locator("#proxy-state")
@@ -233,6 +239,7 @@ def test_hosts_without_multipath_tcp_use_all_links_by_one_switch(wan_page: Page,
         assert talk.result()["stdout"] == "whole", "as the page said beside the button"
 
 
+@pytest.mark.long
 def test_an_application_gets_its_own_queue_by_one_switch_and_shows_where_it_rides(wan_page: Page) -> None:
     open_tab(wan_page, "Traffic")
     calls = wan_page.locator("#classes tr", has_text="Voice")
@@ -249,6 +256,7 @@ def test_an_application_gets_its_own_queue_by_one_switch_and_shows_where_it_ride
     expect(calls.locator("td").first).to_have_text("–")
 
 
+@pytest.mark.long
 def test_a_drill_is_begun_and_called_off_by_keyboard(wan_page: Page) -> None:
     open_tab(wan_page, "WAN")
     wan_page.get_by_label("Link", exact=True).select_option("lte")
@@ -272,6 +280,7 @@ def test_link_is_drained_and_returned_to_service(wan_page: Page) -> None:
     expect(lte.locator("[data-subnet]")).to_have_count(1)
 
 
+@pytest.mark.long
 def test_disjoint_paths_are_switched_on_the_tab_wan(wan_page: Page, lab: LabClient) -> None:
     open_tab(wan_page, "WAN")
     wan_page.get_by_role("button", name="Enable disjoint paths").click()

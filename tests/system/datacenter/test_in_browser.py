@@ -230,6 +230,7 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
         expect(row).to_contain_text("packets/s")
 
 
+@pytest.mark.long
 def test_a_lost_connection_makes_the_list_stale(
     admin_page: Page, watched: WatchedPage, portal: WholePortal
 ) -> None:

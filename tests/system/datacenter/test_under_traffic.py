@@ -172,6 +172,7 @@ def _silent(operator: Operator) -> list[str]:
 
 
 @pytest.mark.usefixtures("traffic")
+@pytest.mark.long
 def test_a_stopped_function_is_named_until_it_goes_on(operator: Operator, lab: LabClient) -> None:
     operator.send("POST", "chains/chains/", {**BODY, "name": "stopped", "fails_over": False}, status=201)
     epoch = operator.apply("stopped")["epoch"]

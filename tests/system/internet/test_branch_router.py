@@ -6,6 +6,8 @@ import re
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import pytest
+
 from tests.bed.faults import black_hole
 from tests.bed.internet import (
     BEHIND_NAT,
@@ -101,6 +103,7 @@ def test_a_link_works_after_its_interface_flapped(operator):
         wait_answered("b1-host", HOSTS["hq"])
 
 
+@pytest.mark.long
 def test_a_forward_chain_that_drops_is_named(operator):
     nft("b2-gw", "table ip filter { chain FORWARD { type filter hook forward priority 0; policy drop; }; }")
     try:
@@ -110,6 +113,7 @@ def test_a_forward_chain_that_drops_is_named(operator):
     wait_alarm(operator, "FORWARD", is_open=False)
 
 
+@pytest.mark.long
 def test_a_headquarters_behind_one_to_one_nat(operator):
     """The headquarters keeps running, so it still knows the branches and calls them from its public address."""
 

@@ -57,6 +57,7 @@ def test_associate_reads_a_capture(installed):
     assert [len(connection["subflows"]) for connection in json.loads(done.stdout)["connections"]] == [2]
 
 
+@pytest.mark.long
 def test_pip_installs_the_last_commit_from_a_git_url_without_node(tmp_path):
     installation = Installation(tmp_path)
     uv("venv", "--seed", "--python", sys.executable, tmp_path / "venv")
@@ -77,6 +78,7 @@ def test_pip_installs_the_last_commit_from_a_git_url_without_node(tmp_path):
 
 
 @pytest.mark.parametrize("command", [["bench", "wan"], ["paper"]])
+@pytest.mark.long
 def test_benchmarks_ask_for_a_checkout(installed, command):
     done = installed.command(*command)
     assert done.returncode == 1
@@ -96,6 +98,7 @@ def test_an_installed_plugin_is_not_loaded_until_it_is_listed(installed):
     assert listing["disabled"] == ["diskwatch"]
 
 
+@pytest.mark.long
 def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed):
     before = files_in(installed.home / "venv")
     done = installed.command("up", "--check")

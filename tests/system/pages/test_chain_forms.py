@@ -159,6 +159,7 @@ def examples() -> Iterator[Any]:
 
 
 @pytest.mark.parametrize("fields", list(examples()))
+@pytest.mark.long
 def test_opening_and_saving_changes_nothing(
     page: Page, watched: WatchedPage, chain: Callable[..., str], fields: dict[str, Any]
 ) -> None:
@@ -218,6 +219,7 @@ def test_rules_are_edited_by_keyboard_on_a_phone(page: Page, opened: Callable[..
     assert_all_looks(page, "the rule editor")
 
 
+@pytest.mark.long
 def test_thousands_of_rules_are_paged_searched_and_moved(page: Page, opened: Callable[..., Locator]) -> None:
     many = [{"action": "deny", "proto": "tcp", "dst_port": port} for port in range(1, 2001)]
     form = opened("firewall", {"rules": many})

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.bed.pages import USER_PASSWORD, WatchedPage, watched_page
@@ -180,6 +181,7 @@ def test_an_unknown_chain_says_so(watched: WatchedPage, admin_page: Page) -> Non
     expect(admin_page.get_by_role("heading", level=1)).to_have_text("Page not found")
 
 
+@pytest.mark.long
 def test_pages_fit_and_read(admin_page: Page, watched: WatchedPage) -> None:
     admin_page.emulate_media(reduced_motion="reduce")
     watched.open("/chains/catalogue/")

@@ -11,6 +11,8 @@ from tests.bed.portal import WholePortal
 from tests.system.pages.chain_editor import chain
 from tests.system.pages.looks import assert_fits_and_reads
 
+pytestmark = pytest.mark.long
+
 __all__ = ["chain"]  # the fixture
 
 

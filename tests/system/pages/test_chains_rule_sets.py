@@ -1,9 +1,12 @@
 """Rule sets and signature overrides, from their pages."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.portal import WholePortal
 from tests.system.pages.chain_editor import save_new
+
+pytestmark = pytest.mark.long
 
 RULES = b"alert ip any any -> any any (sid:1;)\nalert ip any any -> any any (lua:a.lua; sid:2;)\n"
 ALERT = """

@@ -88,6 +88,7 @@ def test_rules_survive_an_expired_session_and_another_users_edit(page):
     )
 
 
+@pytest.mark.long
 def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page):
     page.goto("/wan/pairs/lyon/#settings")
     page.wait_for_url("**/wan/?focus=lyon#settings")
@@ -127,6 +128,7 @@ def test_a_network_is_deleted_after_a_confirmation_and_restored(page, site):
     expect(page.locator("#networks")).to_contain_text("10.71.20.1/24")
 
 
+@pytest.mark.long
 def test_an_uplink_is_added_and_the_gateway_replaced(page, site):
     click(page, "WAN", "Add uplink")
     page.get_by_label("Port", exact=True).fill("wan2")
@@ -146,6 +148,7 @@ def test_an_uplink_is_added_and_the_gateway_replaced(page, site):
     expect(page.locator("#networks")).to_contain_text("enp3s0")
 
 
+@pytest.mark.long
 def test_many_sites_are_changed_at_once(page):
     page.goto("/sites/")
     click(page, "Change many sites")

@@ -2,11 +2,14 @@
 
 import re
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage
 from tests.support.etcd import etcd_run
 from tests.system.pages.looks import assert_all_looks
+
+pytestmark = pytest.mark.long
 
 ENTER = """async (endpoint) => {
   const { call } = await import("/static/js/rest.js");

@@ -89,6 +89,7 @@ def test_file_that_is_too_large_is_told_before_it_is_sent(
     expect(admin_page.locator("#progress")).to_be_hidden()
 
 
+@pytest.mark.long
 def test_connection_page_reads_in_both_themes_wide_and_narrow(
     read_capture: Page, browser: Browser, portal: WholePortal
 ) -> None:

@@ -1,9 +1,12 @@
 """The NetBox page, with a worker and a scheduler that read a mock NetBox."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.support.waiting import wait_until
 from tests.unit.nfvportal.netbox.mock import V2_TOKEN, NetBox, two_sites
+
+pytestmark = pytest.mark.long
 
 
 def test_source_is_added_previewed_and_scheduled(admin_page, portal):

@@ -1,10 +1,13 @@
 """Who is told of alarms: entered by an administrator, who sees at once whether a test arrives."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage
 from tests.support.receivers import Mailbox
 from tests.support.receivers import mailbox as mailbox
+
+pytestmark = pytest.mark.long
 
 
 def test_a_recipient_is_added_and_hears_a_test(

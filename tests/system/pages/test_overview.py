@@ -61,6 +61,7 @@ def test_an_outage_is_acknowledged_by_keyboard(watched: WatchedPage, scene: Whol
     expect(page.locator("#links").get_by_role("rowheader")).to_have_text(["nice-lte"])
 
 
+@pytest.mark.long
 def test_a_large_map_keeps_problems_on_top_and_zooms(watched: WatchedPage, scene: WholePortal) -> None:
     page = watched.page
     scene.manage("shell", "--command", SCENE + "s = sites_make(300); links_make(s[2], s); night_make(s, 60)")

@@ -18,8 +18,8 @@ LIVE_PAGES = {
     "/cluster/": "Cluster",
     "/jobs/": "Jobs",
 }
-PAGES = {
-    **LIVE_PAGES,
+# CI opens these as HTML, in ``tests/unit/nfvportal/test_links.py``.
+OTHER_PAGES = {
     "/tokens/": "API tokens",
     "/config/objects/": "Settings",
     "/config/changes/": "Changes",
@@ -38,13 +38,15 @@ PAGES = {
 }
 
 
-def test_pages_fit_and_read(browser: Browser, portal: WholePortal) -> None:
+@pytest.mark.parametrize("pages", [LIVE_PAGES, OTHER_PAGES], ids=["live", "other"])
+@pytest.mark.long(unless=["live"])
+def test_pages_fit_and_read(browser: Browser, portal: WholePortal, pages: dict[str, str]) -> None:
     """Every other page is loaded narrow, because the one before was left so."""
     with watched_page(browser, portal.url, **look("light", 1400)) as watched:
         watched.open("/login/")
         assert_all_looks(watched.page, "/login/")
         watched.log_in("admin", portal.password, then=None)
-        for path, title in PAGES.items():
+        for path, title in pages.items():
             watched.open(path)
             expect(watched.page.get_by_role("heading", level=1)).to_contain_text(title)
             expect(watched.page).to_have_title(f"{title} · nfvportal")

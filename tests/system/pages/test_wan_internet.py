@@ -1,8 +1,11 @@
 """Internet access on a branch's tab WAN."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.portal import WholePortal
+
+pytestmark = pytest.mark.long
 
 SETUP = """
 import time

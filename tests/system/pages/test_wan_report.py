@@ -1,8 +1,11 @@
 """The monthly report: the filter as the user types, and the chart of one link."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.system.pages.looks import assert_all_looks
+
+pytestmark = pytest.mark.long
 
 
 def test_filter_links_and_open_the_chart_of_one(admin_page, watched):

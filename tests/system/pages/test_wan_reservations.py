@@ -1,8 +1,11 @@
 """Reservations on a branch's tab Traffic."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.portal import WholePortal
+
+pytestmark = pytest.mark.long
 
 SETUP = """
 from tests.support.interfaces import act

@@ -96,6 +96,7 @@ def explained(operator, tab, source, name):
     return FormPage(operator.browser, f"{tab.replace('security', 'tools')}?{query}").text
 
 
+@pytest.mark.long
 def test_chromium_cannot_get_around_a_list_and_the_log_leads_to_an_exception(bed, browse):
     operator = bed.operator
 

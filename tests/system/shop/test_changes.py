@@ -85,6 +85,7 @@ def test_the_preview_names_exactly_the_connections_that_a_rule_ends(operator, ne
     revert(operator)
 
 
+@pytest.mark.long
 def test_a_restored_network_and_uplink_carry_traffic(operator, network):
     with session(SHOP.guest, SHOP.headquarters_host, HOSTS["hq"]) as (near, _):
         page = FormPage(operator.browser, f"{PAGES}/networks/{network['id']}/?delete")

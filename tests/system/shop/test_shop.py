@@ -73,6 +73,7 @@ def test_hosts_get_leases_and_names_guests_only_the_internet_and_the_camera_is_p
     assert "reaches only the Internet" in answer["steps"][-1]["message"]
 
 
+@pytest.mark.long
 def test_a_helper_lets_a_tftp_server_answer_from_another_port(built):
     def transfers():
         with (

@@ -2,6 +2,8 @@
 
 import time
 
+import pytest
+
 from apps.wan.engine.pair_verdict import WORKING
 from tests.bed.client import Operator
 from tests.bed.faults import dropped
@@ -10,6 +12,8 @@ from tests.bed.processes import run
 from tests.bed.traffic import mirrored, traffic
 from tests.support.waiting import wait_until
 from tests.system.chain_checks import CLOSED, DENY, OPEN, explain
+
+pytestmark = pytest.mark.long
 
 HEADQUARTERS = "10.20.0.10"
 

@@ -138,6 +138,7 @@ def test_a_rule_acts_on_the_domain_that_the_dns_filter_blocked(bed, operator, ed
     operator.run_job("chains/chains/dns/remove")
 
 
+@pytest.mark.long
 def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
     code, metadata = edge.packages / "faulty_nfs.py", edge.packages / "faulty-1.0.dist-info/METADATA"
     working = code.read_text()
@@ -167,6 +168,7 @@ def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
     operator.run_job("chains/chains/upgraded/remove")
 
 
+@pytest.mark.long
 def test_a_deployment_fails_if_its_nf_does_not_start(operator):
     with pytest.raises(
         AssertionError, match=r"rejected/passive did not start: params\.at_start: is not acceptable"

@@ -29,7 +29,7 @@ RELEASE = "9164936d"
 RELEASE_KERNELS = CHECKOUT / ".pytest_cache" / "release-kernels"
 GATEWAY, HOST, HEADQUARTERS = "b2-gw", "10.12.1.10", "10.20.0.10"
 HOLD_MAX_S = 17
-pytestmark = pytest.mark.skipif(not has_release(RELEASE), reason="needs a full clone")
+pytestmark = [pytest.mark.skipif(not has_release(RELEASE), reason="needs a full clone"), pytest.mark.long]
 
 
 @pytest.fixture(scope="module")

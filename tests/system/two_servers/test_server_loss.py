@@ -41,6 +41,7 @@ def request_both(portal, victim, survivor):
     CASES,
     ids=lambda value: value if isinstance(value, str) else "+".join(each.__name__ for each in value),
 )
+@pytest.mark.long(unless=["vanishes"])
 def test_the_other_server_carries_on(two_servers, activities, how, name):
     portal = two_servers
     victim, survivor = portal.arrange(name)

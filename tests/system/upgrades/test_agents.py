@@ -96,6 +96,7 @@ def without_sensor():
 
 
 @pytest.mark.parametrize("release", WITH_BACKUPS)
+@pytest.mark.long(unless=["2019441"])
 async def test_an_old_agent_is_held_until_it_has_updated_itself(source, upgraded, tmp_path):
     def update():
         job = Job.objects.create(kind="inventory.update_agents", params={"pause_s": 0})

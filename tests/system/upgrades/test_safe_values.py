@@ -49,6 +49,7 @@ def kiosk():
 
 
 @pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.long(unless=["a82d4e8", "9164936d"])
 def test_every_object_takes_its_values_and_a_revert_restores_the_configuration(upgraded):
     before = config_export()
     lines = safe_values_apply()
@@ -68,6 +69,7 @@ def test_every_object_takes_its_values_and_a_revert_restores_the_configuration(u
 
 
 @pytest.mark.parametrize("release", ["9164936d"])
+@pytest.mark.long
 def test_weak_values_become_safe_again_after_a_restore(release, upgraded):
     weak = kiosk()
     assert weak == dict.fromkeys(PROTECTIONS, False) | {"probe_interval_ms": 10}

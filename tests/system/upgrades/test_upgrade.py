@@ -232,6 +232,7 @@ def test_the_state_directory_still_fits(upgraded):
 
 
 @every_release
+@pytest.mark.long(unless=["a82d4e8", "9164936d"])
 def test_pages_show_the_stored_objects(upgraded):
     client = Client()
     client.force_login(User.objects.get(username="olga"))
@@ -315,6 +316,7 @@ def test_migrated_alarms_close_like_new_ones(upgraded, monkeypatch, settings):
 
 @first_release
 @pytest.mark.parametrize("backup", WITH_BACKUPS)
+@pytest.mark.long(unless=["8486d07", "9164936d"])
 def test_a_backup_replaces_another_portal(backup, upgraded, upgrade, monkeypatch):
     """The other portal has today's tables, other rows and other keys."""
     other_keys = keys_ensure(upgraded.paths)

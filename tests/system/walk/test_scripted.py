@@ -3,6 +3,8 @@
 import socket
 import struct
 
+import pytest
+
 from tests.bed.network import ip, socket_of
 from tests.support.form_pages import FormPage
 from tests.support.lan_clients import resolve
@@ -33,6 +35,7 @@ def test_a_host_cannot_become_the_ipv6_router(walk):
     assert "lana" not in ip("b1", "-6 route show default")
 
 
+@pytest.mark.long
 def test_conflicts_are_refused_and_previews_name_the_connections_that_would_end(walk):
     assert not walk.take({"set": CHAIN | GUESTS, "by": "file"})
     assert_explanation_of_a_guest(walk)

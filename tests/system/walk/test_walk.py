@@ -14,12 +14,14 @@ from tests.system.walk.steps import draw_step
 @pytest.mark.parametrize(
     "path", sorted(Path(__file__).parent.glob("saved/*.jsonl")), ids=lambda path: path.stem
 )
+@pytest.mark.long(unless=["rules", "chains"])
 def test_a_saved_failure_stays_fixed(walk, path):
     for step in read_steps(path):
         assert not walk.take(step)
 
 
 @needs_suricata
+@pytest.mark.long
 def test_a_short_walk_with_both_spares(walk):
     *_, with_standby = configurations()
     state = with_standby | {"b1.internet": "headquarters", "b1.backup": True}

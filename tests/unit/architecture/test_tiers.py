@@ -1,4 +1,4 @@
-"""CI runs every test function exactly once, unless it is in ``tests/external``."""
+"""``make test-long`` runs every test function once, unless it is in ``tests/external``. CI leaves out two parts."""
 
 import ast
 import json
@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from tests import CHECKOUT
-from tests.support.scheduling import PARTS
+from tests.support.scheduling import CI_PARTS, PARTS
 
 COLLECTOR = """
 import json, sys, pytest
@@ -62,14 +62,14 @@ def collected(root, profile, output, files=()):
 
 
 def left_out(root, output):
-    """Return the functions that CI never runs, each with the reason. A ``skipif`` may only depend on the machine."""
+    """Return the functions that no tier runs, each with the reason. A ``skipif`` may only depend on the machine."""
     functions = defined(root)
     names = [name for name, _ in functions]
     usual = collected(root, "suite", output)
     with_skips = {name.partition("::")[0] for name, runs in usual.items() if not runs}
     long = collected(root, "search", output, sorted(with_skips)) if with_skips else {}
     reasons = {name: "in no tier" for name in names if name not in usual}
-    reasons |= {name: "only in make test-long" for name, runs in long.items() if runs and not usual.get(name)}
+    reasons |= {name: "skipped by its profile" for name, runs in long.items() if runs and not usual.get(name)}
     reasons |= {name: "always skipped" for name, node in functions if is_always_skipped(node)}
     return reasons | {name: "defined twice" for name in names if names.count(name) > 1}
 
@@ -111,7 +111,7 @@ def test_twice(): ...
         "tests/unit/test_some.py::test_never": "always skipped",
         "tests/unit/test_some.py::test_gives_up": "always skipped",
         "tests/unit/test_some.py::test_no_case": "in no tier",
-        "tests/unit/test_some.py::test_long": "only in make test-long",
+        "tests/unit/test_some.py::test_long": "skipped by its profile",
         "tests/unit/test_some.py::test_twice": "defined twice",
     }
 
@@ -124,11 +124,11 @@ def parts_run_by(*targets):
     return sorted(re.findall(r"--part (\w+)", steps))
 
 
-def test_ci_and_the_three_tiers_each_run_every_part_once():
+def test_ci_and_the_tiers_run_each_of_their_parts_once():
     targets = re.findall(r"^make (\S+)$", (CHECKOUT / ".ci/run").read_text(), re.MULTILINE)
     assert targets[0] == "test"
-    assert parts_run_by(*targets) == sorted(PARTS)
-    assert parts_run_by("test", "test-integration", "test-scenarios") == sorted(PARTS)
+    assert parts_run_by(*targets) == sorted(CI_PARTS)
+    assert parts_run_by("test", "test-integration", "test-scenarios", "test-rest") == sorted(PARTS)
 
 
 def files_matching(pattern, folder="tests"):

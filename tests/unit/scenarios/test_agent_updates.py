@@ -9,6 +9,8 @@ from nfvportal.portal.fleet.agent_archive import agent_sha256
 from nfvportal.portal.fleet.update_job import PAUSE_S, _stages, outdated_agents
 from nfvportal.portal.inventory.models import Device
 
+pytestmark = pytest.mark.slow
+
 URL = "/api/v1/inventory/devices/update-agents/"
 
 

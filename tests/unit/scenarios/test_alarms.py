@@ -5,6 +5,8 @@ import pytest
 from tests.support.receivers import mailbox as mailbox
 from tests.support.receivers import text_of
 
+pytestmark = pytest.mark.slow
+
 
 def subjects(mailbox):
     return [mail["Subject"] for mail in mailbox.mails]

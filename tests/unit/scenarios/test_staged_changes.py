@@ -7,6 +7,8 @@ import pytest
 from nfvportal.common import wire
 from tests.support.form_pages import FormPage
 
+pytestmark = pytest.mark.slow
+
 SITES = ("b1", "b2", "b3", "b4")
 
 

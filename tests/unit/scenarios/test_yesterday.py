@@ -5,6 +5,8 @@ import time
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 TILL = ["02:00:00:00:01:07", "10.11.1.107", "till", 40_000]
 RULE = "deny any to sites tcp:8631"
 
