@@ -7,7 +7,7 @@ import logging
 import os
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from typing import Any
@@ -38,7 +38,7 @@ from apps.wan.agent.usage.part import UsagePart
 from apps.wan.agent.zones.part import ZonesPart
 from apps.wan.formats.gateway_spec import UNNUMBERED, GatewaySettings, parse_gateway_spec, parse_settings
 from apps.wan.formats.lan_spec import LanSpec
-from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
+from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, PairSpec
 from nfvportal.agent.ports import RoutedPort, ports_of
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.common.errors import InvalidInputError
@@ -123,16 +123,18 @@ class Gateway:
         """
         state = self._state
         asked, settings = parse_gateway_spec(spec, state.described.values()), parse_settings(spec)
+        described = {item.number: item for item in asked}
+        routed = _routed_ports(state.specs_of(described), settings)
+        # Other roles may take long to follow. The periodic passes go on meanwhile: they move DNS to a working line.
+        await self._ports.route(self._ports.routed | routed)
         async with self._busy:
             if self._keeper is None:
                 _prepare_process()
                 self._keeper = asyncio.create_task(self._keep(), name="wan-routes")
-            state.described, state.settings = {item.number: item for item in asked}, settings
+            state.described, state.settings = described, settings
             self._context.configure(state.specs_of(state.described), counts_usage=settings.lan.counts_usage)
-            routed = _routed_ports(state)
-            await self._ports.route(self._ports.routed | routed)
             await self._reconcile(is_new=True)
-            await self._ports.route(routed)
+        await self._ports.route(routed)
         for part in self._parts:
             await part.settle()
         async with self._busy:
@@ -253,10 +255,10 @@ class Gateway:
         self._context.emit("wan.gateway.state", self.snapshot(), time.time())
 
 
-def _routed_ports(state: GatewayState) -> set[RoutedPort]:
-    links = (link for pair in state.specs_of(state.described) for link in pair.links)
+def _routed_ports(pairs: Iterable[PairSpec], settings: GatewaySettings) -> set[RoutedPort]:
+    links = (link for pair in pairs for link in pair.links)
     ports = {RoutedPort(link.tunnel.underlay if link.tunnel else link.interface) for link in links}
-    for network in state.settings.lan.networks:
+    for network in settings.lan.networks:
         ports |= {RoutedPort(network.interface), RoutedPort(network.device, network.name)}
     return ports
 

@@ -51,6 +51,8 @@ class Classifier(PlaneRole):
         self._election = election_of(context)
         self._error = ""
         self._is_closing = False
+        # A router's first start: its forwarder may compile for minutes, and no traffic is inspected or stopped yet.
+        self._is_preparing = False
         self._reported_status: dict[str, object] | None = None
         self._lock = asyncio.Lock()
         self._has_reported = asyncio.Event()
@@ -81,8 +83,12 @@ class Classifier(PlaneRole):
         self._given = spec
         self._ports.watchers["classifier"] = self._follow_ports
         await self._apply_given()
+        if with_routed_ports(spec, self._ports.routed) != self._adapted:
+            await self._apply_given()
 
     async def _follow_ports(self) -> None:
+        if self._is_preparing:  # ``apply`` follows them afterwards
+            return
         try:
             if with_routed_ports(self._given, self._ports.routed) != self._adapted:
                 await self._apply_given()
@@ -102,9 +108,12 @@ class Classifier(PlaneRole):
             is_resumed = await self._resume()
             if not (blocked and (self._bound or is_resumed)):
                 await asyncio.to_thread(self._kernel.block, blocked)
+            is_routed = attachment is not None and attachment.is_routed
+            self._is_preparing = is_routed and not (blocked or self._bound or self._kernel.is_in_use)
             try:
                 await self._apply(spec, attachment)
             finally:
+                self._is_preparing = False
                 if blocked:
                     await asyncio.to_thread(
                         self._kernel.block, None if self._runs(spec, blocked) else blocked
