@@ -1,5 +1,6 @@
 """The rules that find probable causes of trouble in a site's past. ``docs/timeline.md`` lists them for users."""
 
+import time
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
@@ -62,10 +63,17 @@ def pair_url(link: LinkPast) -> str:
     return "" if link.is_removed else f"/wan/pairs/{link.pair}/"
 
 
-def outage_findings(site: Site, outages: Sequence[Outage]) -> Iterator[Finding]:
+def _was(ended_s: float, window: Span) -> str:
+    """Return the verb for a fault. One that lasts to the end of a range that ends now is not over."""
+    return "has been" if time.time() - 60 < window[1] <= ended_s + 0.001 else "was"
+
+
+def outage_findings(site: Site, outages: Sequence[Outage], window: Span) -> Iterator[Finding]:
     """Yield the times in which no headquarters reached a site."""
     for began_s, ended_s, cause in outages:
-        message = f"{site} was unreachable for {_duration(ended_s - began_s)}. {CAUSES[cause]}"
+        message = (
+            f"{site} {_was(ended_s, window)} unreachable for {_duration(ended_s - began_s)}. {CAUSES[cause]}"
+        )
         yield Finding(
             "wan.outage", began_s, ended_s, message, ["No probes passed on any link."], state="down"
         )
@@ -95,9 +103,8 @@ def link_findings(
     link: LinkPast, downtime: Downtime, gateways: Sequence[Device], period: Period
 ) -> Iterator[Finding]:
     """Yield when a link was down, full, lossy or slow. Each minute gets the first of these that explains it."""
-    yield from _failures(
-        link, without(downtime.of_link(link), (each[:2] for each in downtime.of_site(link.site_id)))
-    )
+    alone = without(downtime.of_link(link), (each[:2] for each in downtime.of_site(link.site_id)))
+    yield from _failures(link, alone, downtime.window)
     rates = {"download": link.capacity_bps, "upload": link.upload_bps or link.capacity_bps}
     given = {"link": link.number, "since": period.since, "until": period.until}
     minutes = {row["at_s"]: row for row in sql_rows(_ABNORMAL, given | rates)}
@@ -163,7 +170,7 @@ def _breaks(link: LinkPast, downtime: Downtime, period: Period) -> Iterator[Span
         yield began.timestamp(), ended.timestamp() if ended else period.until_s
 
 
-def _failures(link: LinkPast, spans: Sequence[Span]) -> Iterator[Finding]:
+def _failures(link: LinkPast, spans: Sequence[Span], window: Span) -> Iterator[Finding]:
     """Failures that follow each other within minutes are one finding."""
     groups = merged((start_s, end_s + 120) for start_s, end_s in spans)
     for group in sorted(groups, key=lambda each: each[0] - each[1])[:MAX_EPISODES]:
@@ -171,7 +178,7 @@ def _failures(link: LinkPast, spans: Sequence[Span]) -> Iterator[Finding]:
         what = (
             f"failed {len(own)} times, for {_duration(length_s(own))} in all"
             if own[1:]
-            else f"was down for {_duration(length_s(own))}"
+            else f"{_was(own[0][1], window)} down for {_duration(length_s(own))}"
         )
         evidence = ["No probes passed on it, while the site was reachable by another link."]
         message = f"Link {link.name}{f' of {link.provider}' * bool(link.provider)} {what}."

@@ -114,7 +114,9 @@ class LanStatus:
         if self.unconfirmed:
             return self.unconfirmed
         if reported is None:
-            return Status("unknown", "not reported", "If this lasts, update the gateway's agent.")
+            return Status(
+                "unknown", "not reported", "The gateway has not applied it yet. Its page shows why."
+            )
         if reported["problem"]:
             return Status("down", "failed", f"{capfirst(reported['problem'])}.")
         if not reported.get("has_carrier", True):

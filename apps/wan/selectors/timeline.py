@@ -82,7 +82,7 @@ def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[
     ]
     marks += [Mark("Outage", each.since_s, each.message, "", each.until_s, "down") for each in lost]
     findings = [
-        *outage_findings(site, outages),
+        *outage_findings(site, outages, downtime.window),
         *lost,
         # Without the branch's gateways, no host is named: the user may be restricted to the headquarters.
         *(

@@ -83,9 +83,12 @@ def test_an_outage_counts_in_full_although_the_portal_was_stopped(bed, operator)
 def test_a_failed_line_counts_against_its_provider_but_not_against_the_site(bed, operator):
     bed.add_company("b1")
     bed.advance(60, step_s=30)
+    began_s = time.time()
     with bed.link_down("b1-wan1"):
         bed.advance(600, step_s=30)
+        assert "has been down for 10 min" in findings(operator, "b1", began_s)["wan.link_down"]
     bed.advance(120, step_s=30)
+    assert "was down for 10 min" in findings(operator, "b1", began_s)["wan.link_down"]
     links = {row["link"]: row["failures"] for row in operator.get("wan/report")["links"]}
     (failure,) = links["b1-wan1"]
     assert failure["ended_s"] - failure["began_s"] == pytest.approx(600, abs=1)
