@@ -39,10 +39,12 @@ def test_history_is_to_look_at_even_for_superusers(admin_client: Client, admin_u
         assert not page.has_delete_permission(request), label
 
 
-@pytest.mark.parametrize("model", [Cluster, Recipient])
-def test_a_moved_form_leads_to_the_portals_own_and_the_admin_still_deletes(admin_client, model):
+@pytest.mark.parametrize(
+    ("model", "fields"), [(Cluster, {"endpoints": []}), (Recipient, {"address": "json://127.0.0.1:9"})]
+)
+def test_a_moved_form_leads_to_the_portals_own_and_the_admin_still_deletes(admin_client, model, fields):
     path = f"/admin/{model._meta.app_label}/{model._meta.model_name}/"
     assert admin_client.get(f"{path}add/").url.startswith("/config/objects/")
-    admin_client.post(f"{path}{model.objects.create(name='one').pk}/delete/", {"post": "yes"})
+    admin_client.post(f"{path}{model.objects.create(name='one', **fields).pk}/delete/", {"post": "yes"})
     assert not model.objects.exists()
     assert AuditEntry.objects.filter(subject="one").count() == 1
