@@ -87,7 +87,7 @@ def _run_django(name: str) -> None:
     for hidden in [command for command, app in commands.items() if app in disabled]:
         del commands[hidden]
     if sys.argv[1:] in ([], ["help"], ["--help"], ["-h"]):
-        print(_help(commands))
+        print(_help({name: app for name, app in commands.items() if name != "makemigrations"}))
         return
     execute_from_command_line(sys.argv)
 

@@ -10,9 +10,9 @@ import contextlib
 import json
 import os
 import sys
-import time
 from collections import Counter, defaultdict
 from pathlib import Path
+from time import monotonic  # the scripted bed replaces the module's own
 
 import pytest
 
@@ -56,7 +56,7 @@ class Recorder:
         self._file_began = None
 
     def _now(self) -> tuple[float, float]:
-        return time.monotonic(), tree_cpu_s(os.getpid())
+        return monotonic(), tree_cpu_s(os.getpid())
 
     def _record(self, kind: str, name: str, began: tuple[float, float]) -> None:
         wall_s, cpu_s = (round(max(now - then, 0), 2) for now, then in zip(self._now(), began, strict=True))

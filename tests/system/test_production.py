@@ -274,6 +274,7 @@ print(
 """
 
 
+@pytest.mark.long
 def test_a_backup_under_load_is_the_same_portal_on_another_machine(
     machine: Machine, operator: Operator
 ) -> None:

@@ -37,7 +37,7 @@ def page() -> Iterator[str]:
     parsers = {
         name: load_command_class(package, name).create_parser("nfvportal", name)
         for name, package in sorted(get_commands().items())
-        if package.startswith(("nfvportal.", "apps."))
+        if package.startswith(("nfvportal.", "apps.")) and name != "makemigrations"  # for plugin authors
     }
     # Django adds these to every command.
     common = {action.dest for action in BaseCommand().create_parser("", "")._actions} | {"skip_checks"}

@@ -17,7 +17,7 @@ def placement_lines(placement: Mapping[str, Any]) -> Iterator[str]:
         yield f"no placement ({placement['reason']}): {placement['message']}"
         return
     gaps = placement["gaps"]
-    yield f"admitted    {len(placement['chains'])} chains, {len(placement['refused'])} rejected"
+    yield f"admitted    {len(placement['chains'])} chains, {len(placement['rejected'])} rejected"
     yield f"objective   {_objective(placement['terms'])}"
     proof = "optimal" if placement["is_optimal"] else placement["method"]
     yield (

@@ -144,6 +144,7 @@ def test_a_leader_without_a_quorum_steps_down(monkeypatch: pytest.MonkeyPatch) -
 
 
 @in_namespace
+@pytest.mark.long
 def test_a_server_that_comes_back_deposes_the_leader_unless_all_wait_for_longer() -> None:
     """Open vSwitch 311: a follower's interface goes down for seconds, and up again."""
     networks = [new_network() for _ in range(3)]

@@ -19,7 +19,7 @@ from tests.support.devices import desired_spec
 from tests.support.store_bed import succeeds
 from tests.support.waiting import wait_until
 
-pytestmark = pytest.mark.django_db
+pytestmark = [pytest.mark.django_db, pytest.mark.long]
 
 
 class Script:

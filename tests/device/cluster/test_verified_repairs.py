@@ -91,6 +91,7 @@ def test_a_relay_is_verified_with_authentication_and_named_when_it_breaks() -> N
         bed.until_writable()
 
 
+@pytest.mark.long
 def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
     with etcd_bed(5) as bed:
         bed.register()
@@ -112,6 +113,7 @@ def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
         ),
     ],
 )
+@pytest.mark.long
 def test_repairs_bypass_a_filter(kind: RepairKind, match: str) -> None:
     with etcd_bed(3) as bed:
         bed.register()

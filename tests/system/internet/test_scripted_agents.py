@@ -69,6 +69,8 @@ def test_scripted_messages_have_the_fields_and_types_of_real_ones(bed, operator,
 
     spec = json.loads((state_dir / "desired.json").read_text())[ROLE]["spec"]
     real, scripted = shapes_in(journal), script(spec, tmp_path)
+    # A real link may return before its subnets do. Moves have one form in both events.
+    real["wan.link_restored"] |= {each for each in real["wan.link_failed"] if each[0].startswith(".moves")}
     assert scripted.keys() == {*EVENTS, "samples"}
     assert {kind: fields - real[kind] for kind, fields in scripted.items() if fields - real[kind]} == {}
     assert {kind: real[kind] for kind in ("samples", "wan.link_failed")}.items() <= scripted.items()

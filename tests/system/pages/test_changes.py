@@ -90,7 +90,7 @@ def test_rules_survive_an_expired_session_and_another_users_edit(page):
 
 @pytest.mark.long
 def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page):
-    page.goto("/wan/pairs/lyon/#settings")
+    page.goto(f"{site}wan/")
     page.wait_for_url("**/wan/?focus=lyon#settings")
     click(page, "Edit site pair")
     other = page.context.new_page()
@@ -124,7 +124,7 @@ def test_a_network_is_deleted_after_a_confirmation_and_restored(page, site):
     click(page, "Delete")
     expect(page.locator("#networks")).not_to_contain_text("guests")
     click(page, "View or revert this change", "Revert", "Revert")
-    page.goto(f"{site}#networks")
+    page.goto(f"{site}lan/")
     expect(page.locator("#networks")).to_contain_text("10.71.20.1/24")
 
 
@@ -142,7 +142,7 @@ def test_an_uplink_is_added_and_the_gateway_replaced(page, site):
     click(page, "Replace", "Confirm", "Copy")
     expect(page.get_by_role("button", name="Copied")).to_be_visible()
     assert "/join/" in page.evaluate("navigator.clipboard.readText()")
-    page.goto(f"{site}#wan")
+    page.goto(f"{site}wan/")
     expect(page.locator("#uplinks")).to_contain_text("enp1s0")
     click(page, "LAN")
     expect(page.locator("#networks")).to_contain_text("enp3s0")

@@ -30,7 +30,8 @@ def test_policy_is_saved_and_providers_appear(admin_page: Page, portal: WholePor
     page = admin_page
     portal.manage("shell", "--command", SETUP)
     try:
-        page.goto("/wan/pairs/branch-hq/#internet")
+        page.goto("/wan/pairs/branch-hq/")
+        page.goto(f"{page.url.partition('?')[0]}wan/")
         expect(page.locator("#internet-notes")).to_contain_text("Unmanaged")
         page.get_by_role("link", name="Edit Internet access").click()
         page.get_by_label("Internet access", exact=True).select_option("local")

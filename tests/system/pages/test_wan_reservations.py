@@ -19,7 +19,8 @@ RESTORE = "from apps.wan.models import Reservation; Reservation.objects.all().de
 
 def test_a_degraded_reservation_appears_without_a_reload(admin_page: Page, portal: WholePortal) -> None:
     page = admin_page
-    page.goto("/wan/pairs/branch-hq/#qos")
+    page.goto("/wan/pairs/branch-hq/")
+    page.goto(f"{page.url.partition('?')[0]}traffic/")
     expect(page.locator("#reservations")).to_contain_text("No bandwidth is reserved")
     try:
         portal.manage("shell", "--command", SETUP)

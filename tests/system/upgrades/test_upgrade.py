@@ -84,11 +84,27 @@ FILLED = {
 }
 
 
+# Table -> the column in whose JSON a migration renames these keys.
+RENAMED_IN = {
+    "chains_plan": "content", "chains_chainplacement": "content", "mptcp_capture": "report", "mptcp_changelog": "data",
+}  # fmt: skip
+RENAMED_KEYS = {"witness": "message", "words": "message", "replies_meet": "return_nfs", "refused": "rejected"}
+
+
+def with_todays_keys(row, column):
+    def rename(pairs):
+        return {RENAMED_KEYS.get(name, name): value for name, value in pairs}
+
+    return row | {column: json.loads(json.dumps(row[column]), object_pairs_hook=rename)}
+
+
 def lost_rows(before, after, rewritten):
     """Return the rows of ``before`` that ``after`` does not have with the same values, by table."""
     lost = {}
     for table, rows in before.items():
         if rows and table not in MOVED_TABLES | WORK_QUEUES:
+            if table in RENAMED_IN:
+                rows = [with_todays_keys(row, RENAMED_IN[table]) for row in rows]
             columns = sorted(rows[0].keys() - rewritten.get(table, set()))
             if table == "chains_nftype":  # built-in types follow the catalogue of the running version
                 columns = ["id", "slug", "version"]
@@ -119,6 +135,7 @@ CHANGED = (
     r"^audit/\.results\[\]\.subject$",  # a webhook's URL loses its path
     r"^(alarms|jobs|chains/nf-types)/\.results\[\]\.(title|description)$",  # display texts, which are not stored
     r"^chains/nf-types/.*\.parameters\.properties\..*\.(title|description)$",  # likewise
+    r"/timeline/.*\.findings\[\]\.url$",  # likewise
     r"^chains/plans/.*\.overlaps\[\]$",  # likewise
     r"/desired-states/.*\.(revision|apply_state|reason|since)$",  # recomputed, and no agent runs here
 )

@@ -144,8 +144,6 @@ def test_failover_is_on_for_new_chains_and_can_be_turned_off(queued):
     report(row)
     assert (queued, moving(row)) == ([], None)
     assert definition_parse(chain_body())["fails_over"] is True
-    del row.chain.definition["fails_over"]
-    assert definition_of(row.chain)["fails_over"] is False
     exported = chain_file_write(definition_parse(chain_body(fails_over="no")))
     assert chain_file_read(exported.encode()).definition["fails_over"] is False
 

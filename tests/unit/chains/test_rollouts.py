@@ -70,6 +70,7 @@ def live():
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_twenty_sites_get_one_chain():
     sites(20)
     job = rolled_out()

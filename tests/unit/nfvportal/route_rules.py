@@ -337,7 +337,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/sites/": READ,
     "/sites/{pk}/": READ,
     "/sites/{pk}/edit/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
-    **{f"/sites/{{pk}}/{old}/": {"GET": Rule(VIEWER, 302)} for old in ("explain", "timeline")},
+    "/sites/{pk}/explain/": {"GET": Rule(VIEWER, 302)},
     **{f"/sites/{{pk}}/{part}/": READ for part in ("history", "findings", "{tab}")},
     "/sites/{pk}/remove/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/search/": READ,

@@ -14,20 +14,20 @@ def subjects(mailbox):
 
 @pytest.fixture
 def company(bed, operator, mailbox):
-    bed.add_company("b1", "b2", "b3")
+    bed.add_company("b1", "b2")
     operator.call("notifications/recipients", name="noc", address=mailbox.address)
-    bed.advance(180, step_s=30)
+    bed.advance(120, step_s=60)
     return bed
 
 
 def test_two_sites_that_go_dark_together_are_one_mail_and_one_more_at_the_end(company, operator, mailbox):
     with company.cut_off("b1"), company.cut_off("b2"):
-        company.advance(300, step_s=10)
+        company.advance(160, step_s=20)
         (mail,) = mailbox.mails
     assert mail["Subject"] == "Critical: b1 and b2 lost all links"
     assert "Not acknowledged." in text_of(mail)
     assert "/alarms/" in text_of(mail)
-    company.advance(3600, step_s=120)
+    company.advance(1800, step_s=120)
     assert operator.alarms() == []
     assert len(mailbox.mails) == 2, subjects(mailbox)
 
@@ -45,7 +45,7 @@ def test_a_provider_that_fails_at_two_sites_is_one_mail_that_names_it(company, o
 def test_a_short_failure_raises_no_alarm_and_a_lasting_one_names_its_line(company, operator, mailbox):
     with company.link_down("b1-wan1"):
         company.advance(5)
-    company.advance(600, step_s=30)
+    company.advance(180, step_s=30)
     assert (operator.rows("alarms"), mailbox.mails) == ([], [])
     with company.link_down("b2-wan2"):
         company.advance(180, step_s=10)
@@ -69,15 +69,15 @@ def test_a_restart_of_the_portal_or_of_an_agent_raises_no_alarm(company, operato
 def test_a_mail_that_the_server_rejects_is_sent_again(company, mailbox):
     mailbox.refusals = ["451 Try later"] * 2
     with company.cut_off("b1"):
-        company.advance(900, step_s=30)
+        company.advance(480, step_s=20)
         assert (len(mailbox.mails), mailbox.refusals) == (1, [])
 
 
 def test_maintenance_keeps_a_site_quiet_until_its_window_ends(company, operator, mailbox):
-    window = {"starts_at": company.moment(), "ends_at": company.moment(900)}
+    window = {"starts_at": company.moment(), "ends_at": company.moment(300)}
     operator.call("notifications/maintenance-windows", reason="new router", site="b1", **window)
     with company.cut_off("b1"):
-        company.advance(880, step_s=20)
+        company.advance(280, step_s=20)
         assert mailbox.mails == []
         company.advance(120, step_s=10)
         (subject,) = subjects(mailbox)

@@ -95,6 +95,7 @@ def discovery_set(bed, is_on):
         bed.run(name, "sh", "-c", f"echo {int(not is_on)} >/proc/sys/net/ipv4/ip_no_pmtu_disc")
 
 
+@pytest.mark.long
 def test_agents_bypass_the_loss_of_large_packets_and_nothing_that_resembles_it():
     with etcd_bed(3) as bed:
         for name in bed.hosts:

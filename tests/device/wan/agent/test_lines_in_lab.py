@@ -178,6 +178,7 @@ def test_balancing_leaves_name_servers_and_last_resorts_to_their_providers(bed):
         assert {resolve(bed.open("host", address=each), RESOLVER, "www.example") for each in HOSTS} == {FIBER}
 
 
+@pytest.mark.long
 def test_balanced_hosts_leave_a_lossy_provider_but_not_a_lossy_headquarters(bed):
     balanced(bed)
     before = public_addresses(bed)

@@ -114,6 +114,7 @@ def test_transfers_pass_a_smaller_mtu_beyond_the_modem(bed):
     wait_until(lambda: "1452" not in bed.run("a", "nft list ruleset"), "the limit ends with its cause")
 
 
+@pytest.mark.long
 def test_a_tunnel_leaves_a_source_port_that_the_carrier_no_longer_passes(bed):
     apply(bed)
 

@@ -133,6 +133,7 @@ async def test_a_library_that_no_longer_imports_is_named_and_then_replaced(folde
     assert imports(folder, "frob")
 
 
+@pytest.mark.long
 def test_an_agent_rebuilds_the_environment_of_another_python_despite_an_interruption(folder, tmp_path):
     old = give_to_another_python(folder / "venv")
     add_own_package(old, "word_filter", "word_filter.py")

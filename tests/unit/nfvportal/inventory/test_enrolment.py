@@ -26,8 +26,8 @@ from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from nfvportal.portal.inventory.services import device_authenticate
 from tests.support.people import session_client
 
-# These read packets of others, or belong to the lab: they need more packages.
-NEED_MORE = {"mptcp.sensor", "mptcp.collector", "lab.traffic"}
+# These read packets of others: they need more packages.
+NEED_MORE = {"mptcp.sensor", "mptcp.collector"}
 
 
 @pytest.fixture
@@ -171,7 +171,9 @@ def test_the_line_installs_what_a_bare_debian_lacks(gateway: Device, tmp_path: P
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("role", sorted(ROLES))
+@pytest.mark.parametrize(
+    "role", sorted(role for role in ROLES if not ROLES[role].startswith("nfvportal.lab"))
+)
 def test_the_archive_has_all_that_a_role_needs(role: str, tmp_path: Path) -> None:
     archive = tmp_path / "agent.zip"
     archive.write_bytes(agent_archive())

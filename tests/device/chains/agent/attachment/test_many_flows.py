@@ -54,6 +54,7 @@ def test_a_flow_that_never_pauses_moves_without_reordering(tmp_path):
 
 @pytest.mark.parametrize(("flows_max", "offloaded"), [(65_536, 4000), (4096, 3154)])
 @in_namespace
+@pytest.mark.long
 def test_as_many_flows_are_offloaded_as_the_tables_allow(tmp_path, flows_max, offloaded):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(chain := chain_of(("firewall", "firewall", FIREWALL[2] | {"flows_max": flows_max})))
