@@ -253,7 +253,7 @@ def test_a_status_is_up_only_after_the_gateway_has_reported_on_the_latest_settin
     state_report(networks=[{"name": "lan", "has_carrier": False, "problem": "interface <b> does not exist"}])
     assert "Interface &lt;b&gt; does not exist." in page_of(admin)
     state_report()
-    assert "update the gateway" in states()[0][1]
+    assert "has not applied it yet" in states()[0][1]
 
 
 def test_leases_can_be_reserved_and_reach_the_standby(admin):
