@@ -101,6 +101,7 @@ def test_a_firewall_that_admits_only_etcd_raises_no_alarm_and_probes_are_not_log
 
 
 @sizes(3)
+@pytest.mark.long
 def test_udp_is_blocked_later_and_a_cut_is_still_found(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()
@@ -312,6 +313,7 @@ def test_a_flapping_member_is_named_at_its_second_outage(count: int, blocks_udp:
 
 
 @sizes(3)
+@pytest.mark.long
 def test_names_that_no_longer_resolve_are_a_risk_and_then_the_cause(count: int) -> None:
     with etcd_bed(count, peer_url="http://{name}.test:2380") as bed:
         bed.register()
@@ -338,6 +340,7 @@ def test_a_full_database_is_critical(count: int) -> None:
 
 
 @sizes(3)
+@pytest.mark.long
 def test_an_overloaded_portal_reports_unknown(count: int) -> None:
     with etcd_bed(count) as bed:
         bed.register()

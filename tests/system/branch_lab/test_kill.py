@@ -63,6 +63,7 @@ def test_killed_valkey_loses_no_job_and_no_failover(branch: BranchLab) -> None:
     wait_recorded(branch, link, cut_at_s)
 
 
+@pytest.mark.long
 def test_killed_postgres_loses_no_job_and_no_failover(branch: BranchLab) -> None:
     branch.wait_traffic()
     link = branch.busy_link()

@@ -13,6 +13,8 @@ from tests.bed.portal import WholePortal
 from tests.system.pages.chain_editor import call
 from tests.system.pages.looks import assert_all_looks
 
+pytestmark = pytest.mark.long
+
 GENERATOR, SINK = "10.9.0.10", "10.9.0.20"
 MARKUP = "<b>marker</b>"
 NFS = [

@@ -16,6 +16,8 @@ from tests.bed.portal import WholePortal
 from tests.system.pages.chain_editor import DRAWN, chain_delete, drawn
 from tests.system.pages.looks import assert_fits_and_reads
 
+pytestmark = pytest.mark.long
+
 SETTINGS = {
     "firewall": '{"default": "allow"}',
     "vpn": '{"key": "only a key of a test"}',
@@ -230,7 +232,6 @@ def test_drawn_planned_applied_traced_replanned_rolled_back(
         expect(row).to_contain_text("packets/s")
 
 
-@pytest.mark.long
 def test_a_lost_connection_makes_the_list_stale(
     admin_page: Page, watched: WatchedPage, portal: WholePortal
 ) -> None:

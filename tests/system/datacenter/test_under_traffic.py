@@ -18,6 +18,8 @@ from tests.bed.portal import WholePortal
 from tests.support.rack import nf_pids
 from tests.support.waiting import wait_until
 
+pytestmark = pytest.mark.long
+
 TRAFFIC_MAX_S = 240.0
 # 100 packets a second of 300 bytes with their numbers, until the file in argv[1] is there; then some that say "end".
 SENDER = """
@@ -172,7 +174,6 @@ def _silent(operator: Operator) -> list[str]:
 
 
 @pytest.mark.usefixtures("traffic")
-@pytest.mark.long
 def test_a_stopped_function_is_named_until_it_goes_on(operator: Operator, lab: LabClient) -> None:
     operator.send("POST", "chains/chains/", {**BODY, "name": "stopped", "fails_over": False}, status=201)
     epoch = operator.apply("stopped")["epoch"]

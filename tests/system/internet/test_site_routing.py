@@ -2,6 +2,8 @@
 
 import sys
 
+import pytest
+
 from tests.bed.faults import black_hole
 from tests.bed.internet import HOSTS, PUBLIC, WEB
 from tests.bed.network import inside
@@ -63,6 +65,7 @@ def test_a_prefix_announced_at_one_branch_is_reachable_from_another_until_it_is_
             wait_reached("b1", "10.50.0.1", WEB, [PUBLIC["isp2"]])
 
 
+@pytest.mark.long
 def test_an_aggregate_connects_branches_only_with_branch_to_branch_routing(operator):
     for site in ("b1", "b2"):
         operator.change_pair(site, remote_prefixes=["10.0.0.0/8"])

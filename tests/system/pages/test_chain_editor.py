@@ -21,6 +21,7 @@ def board(admin_page: Page, watched: WatchedPage) -> Page:
     return admin_page
 
 
+@pytest.mark.long
 def test_models_and_test_types_are_behind_a_switch(board: Page) -> None:
     board.get_by_label("Show models and test types").uncheck()
     expect(board.locator('.palette-item[data-type="firewall"]')).to_be_visible()
@@ -80,6 +81,7 @@ def test_a_chain_is_drawn_by_drag(board: Page) -> None:
     expect(board.locator("#nf-title")).to_have_text("3 monitor")
 
 
+@pytest.mark.long
 def test_a_drag_beside_the_board_changes_nothing(board: Page) -> None:
     drag(board, board.locator('.palette-item[data-type="vpn"]'), board.locator("#capacity-title"))
     expect(cards(board)).to_have_count(0)
@@ -240,6 +242,7 @@ def test_merge_now_saves_the_rules_of_both(
     assert rules == [theirs, {"action": "allow"}]
 
 
+@pytest.mark.long
 def test_a_refused_merge_loses_nothing(
     watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
 ) -> None:
@@ -287,6 +290,7 @@ def test_a_failed_save_and_a_reload_lose_nothing(
     expect(admin_page.locator("#save-state")).to_have_text("saved, version 2")
 
 
+@pytest.mark.long
 def test_what_somebody_else_saves_shows_at_once(
     watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
 ) -> None:
@@ -306,6 +310,7 @@ def test_an_ambiguous_number_is_refused_at_its_field(board: Page) -> None:
     expect(error).to_be_empty()
 
 
+@pytest.mark.long
 def test_models_are_listed_apart_and_vpn_is_labelled(board: Page) -> None:
     label = "unfit for protecting real traffic"
     running = board.get_by_role("list", name="Types that run")
@@ -320,6 +325,7 @@ def test_models_are_listed_apart_and_vpn_is_labelled(board: Page) -> None:
     board.get_by_role("button", name="Undo").click()
 
 
+@pytest.mark.long
 def test_the_editor_fits_and_reads(admin_page: Page, watched: WatchedPage) -> None:
     admin_page.emulate_media(reduced_motion="reduce")
     drawing = f"/chains/new/?draw={','.join(DRAWN)}"

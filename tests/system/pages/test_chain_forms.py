@@ -184,6 +184,7 @@ def test_opening_and_saving_changes_nothing(
     assert call(page, "PUT", "chains/example/", original, {"If-Match": '"2"'})["version"] == 2
 
 
+@pytest.mark.long
 def test_rules_are_edited_by_keyboard_on_a_phone(page: Page, opened: Callable[..., Locator]) -> None:
     page.set_viewport_size({"width": 390, "height": 800})
     page.emulate_media(reduced_motion="reduce")

@@ -1,5 +1,6 @@
 """The tabs of a site's page."""
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.system.pages.looks import assert_all_looks
@@ -7,6 +8,7 @@ from tests.system.pages.looks import assert_all_looks
 TABS = ["Summary", "WAN", "LAN", "Security", "Traffic", "Devices", "Tools", "History"]
 
 
+@pytest.mark.long
 def test_each_tab_of_a_branch_fits_and_reads(admin_page, watched):
     admin_page.emulate_media(reduced_motion="reduce")
     watched.open("/wan/pairs/branch-hq/")

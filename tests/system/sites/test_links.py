@@ -1,5 +1,7 @@
 """Links, hosts and routes of two branches on leased lines."""
 
+import pytest
+
 from apps.wan.engine.pair_verdict import WORKING
 from tests.bed.client import Operator
 from tests.bed.faults import dropped
@@ -7,6 +9,8 @@ from tests.bed.network import LANS, inside
 from tests.bed.processes import run
 from tests.bed.traffic import wait_answered
 from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.long
 
 SERVER = "10.20.0.10"
 

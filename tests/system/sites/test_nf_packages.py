@@ -22,6 +22,8 @@ from tests.support.waiting import wait_until
 from tests.system.chain_checks import CLOSED, OPEN
 from tests.system.pages.chain_editor import save_new
 
+pytestmark = pytest.mark.long
+
 DEVICE, LINK = "edge", "b2-dsl"
 
 
@@ -138,7 +140,6 @@ def test_a_rule_acts_on_the_domain_that_the_dns_filter_blocked(bed, operator, ed
     operator.run_job("chains/chains/dns/remove")
 
 
-@pytest.mark.long
 def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
     code, metadata = edge.packages / "faulty_nfs.py", edge.packages / "faulty-1.0.dist-info/METADATA"
     working = code.read_text()
@@ -168,7 +169,6 @@ def test_an_upgrade_starts_only_with_a_deployment(operator, edge, page):
     operator.run_job("chains/chains/upgraded/remove")
 
 
-@pytest.mark.long
 def test_a_deployment_fails_if_its_nf_does_not_start(operator):
     with pytest.raises(
         AssertionError, match=r"rejected/passive did not start: params\.at_start: is not acceptable"

@@ -13,6 +13,7 @@ from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.inventory.models import Device, Site
 from tests.support.alarms import alarm_make
+from tests.support.examples import repetitions
 from tests.support.people import session_client
 from tests.unit.nfvportal.changes.filled_sections import fill
 
@@ -69,7 +70,9 @@ def test_every_link_of_every_role_opens(db, tmp_path, subtests):
     for name, kind in KINDS.items():
         if "{" not in kind.page:
             alarm_make(kind=name, key=f"device:{gateway.pk}", device_id=gateway.pk, site_id=gateway.site_id)
-    for role, is_restricted, is_staff in USERS:
+    for role, is_restricted, is_staff in repetitions(
+        [("operator", True, False), ("admin", False, True)], long=USERS
+    ):
         with subtests.test(role=role, is_restricted=is_restricted, is_staff=is_staff):
             User.objects.filter(username=f"session-{role}").update(username=f"{role}-{User.objects.count()}")
             client = session_client(role, is_staff=is_staff)

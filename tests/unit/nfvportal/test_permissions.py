@@ -355,6 +355,7 @@ def _may(role: str | None, rule: Rule) -> bool:
 
 
 @pytest.mark.parametrize("role", [None, "viewer", "operator", "admin"])
+@pytest.mark.long(unless=["None", "viewer", "operator"])
 def test_sessions(role: str | None, address: Address) -> None:
     client = _with_token_of_its_own(session_client(role))
 
@@ -367,6 +368,7 @@ def test_sessions(role: str | None, address: Address) -> None:
 
 
 @pytest.mark.parametrize("role", ["viewer", "operator", "admin"])
+@pytest.mark.long(unless=["operator"])
 def test_people_limited_to_sites_get_only_what_is_sorted_by_them(role: str, address: Address) -> None:
     client = _with_token_of_its_own(session_client(role, is_staff=True))
     user = User.objects.get(pk=client.session["_auth_user_id"])

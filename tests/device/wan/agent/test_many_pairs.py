@@ -49,6 +49,7 @@ def limit_files(count: int) -> None:
 
 
 @in_namespace
+@pytest.mark.long
 def test_the_most_pairs_are_applied_and_heard_under_the_file_limit_of_the_service() -> None:
     async def live() -> None:
         # A role that starts late gets only high descriptors, also for what its threads wait for.

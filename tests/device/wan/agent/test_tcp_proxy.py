@@ -132,6 +132,7 @@ def test_a_download_uses_all_links(carrying: Branch) -> None:
 
 
 @pytest.mark.parametrize("host", HOSTS)
+@pytest.mark.long
 def test_a_client_connects_only_if_its_server_accepts(carrying, host):
     (server,) = HOSTS.keys() - {host}
     assert ask(carrying, host, "hold", 8009) == "ConnectionRefusedError"
@@ -205,6 +206,7 @@ def firewall(proxied: Branch, request: pytest.FixtureRequest) -> Iterator[None]:
 
 @pytest.mark.parametrize("firewall", ["drop", "reject with icmp type admin-prohibited"], indirect=True)
 @pytest.mark.usefixtures("firewall")
+@pytest.mark.long
 def test_a_firewall_that_keeps_hosts_from_the_proxy_does_not_cut_them_off(proxied: Branch) -> None:
     proxied.lab.exec("branch-legacy", [*PLAIN, "send", HOSTS["hq-server"], str(PORTS[0]), "1"], timeout_s=120)
     assert links_used(proxied) == {"fiber"}
@@ -246,6 +248,7 @@ def test_routing_rules_of_the_operator_s_own_do_not_take_from_the_proxy(proxied:
 
 
 @pytest.mark.parametrize("host", HOSTS)
+@pytest.mark.long
 def test_nothing_is_taken_while_the_other_gateway_does_not_answer(proxied: Branch, host: str) -> None:
     gateway = "gw-a" if host == "branch-legacy" else "gw-b"
     switch(proxied, gateway, revision=4)

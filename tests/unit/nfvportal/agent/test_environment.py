@@ -117,6 +117,7 @@ def test_python3_venv_is_installed_again_for_an_interpreter_that_is_gone(folder,
     assert imports(folder, "frob")
 
 
+@pytest.mark.long
 async def test_a_library_that_no_longer_imports_is_named_and_then_replaced(folder, monkeypatch):
     site = folder / "venv/lib" / OUR_PYTHON / "site-packages"
     monkeypatch.syspath_prepend(site)

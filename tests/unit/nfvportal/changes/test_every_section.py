@@ -146,6 +146,7 @@ def test_each_change_deletion_and_creation_is_reverted(db, tmp_path, subtests):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_each_form_stores_what_its_preview_shows(db, tmp_path, subtests, monkeypatch):
     client = session_client("admin", is_superuser=True)
     fill(tmp_path, user := User.objects.get())
