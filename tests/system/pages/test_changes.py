@@ -89,8 +89,8 @@ def test_rules_survive_an_expired_session_and_another_users_edit(page):
 
 
 @pytest.mark.long
-def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page):
-    page.goto(f"{site}wan/")
+def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page, site):
+    page.goto(f"{site}wan/?focus=lyon#settings")
     page.wait_for_url("**/wan/?focus=lyon#settings")
     click(page, "Edit site pair")
     other = page.context.new_page()
