@@ -15,6 +15,7 @@ from unittest.mock import patch
 from nfvportal.datapath.plane.jit.directory import cache_directory
 from tests.bed.network import (
     PORTAL_ADDRESS,
+    add_management,
     inside,
     kill_all,
     machines,
@@ -192,6 +193,7 @@ def new_bed(topology: Callable[[Bed], None] | None = None, **settings: str) -> I
         outside = stack.enter_context(ThreadPoolExecutor(1))
         outside.submit(int).result()  # starts its thread, which stays in these namespaces
         stack.enter_context(private_namespaces())
+        add_management()
         portal = stack.enter_context(
             whole_portal("--no-lab", "--no-demo", "--host", PORTAL_ADDRESS, **settings)
         )

@@ -12,7 +12,18 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.bed.agents import with_numba, with_packages
-from tests.bed.network import LANS, SITES, Host, add_machines, connect_management, inside, ip, nft, wire
+from tests.bed.network import (
+    LANS,
+    SITES,
+    Host,
+    add_machines,
+    attach,
+    connect_management,
+    inside,
+    ip,
+    nft,
+    wire,
+)
 from tests.bed.portal import INTERNET_TARGETS
 from tests.bed.processes import run
 from tests.support.shop import Shop
@@ -120,14 +131,6 @@ def headquarters_behind_nat():
     finally:
         nft("net", "delete table ip cloud")
         renumber("hq-gw", "wan1", f"{HEADQUARTERS}/30", "203.0.113.1")
-
-
-def attach(name, interface, address, router, port, router_address, *, is_default=True):
-    wire(name, interface, router, port)
-    ip(name, f"address add {address} dev {interface}")
-    ip(router, f"address add {router_address}/{address.partition('/')[2]} dev {port}")
-    if is_default:
-        ip(name, f"route add default via {router_address}")
 
 
 def _masquerade(name, interface):

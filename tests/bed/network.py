@@ -1,10 +1,12 @@
-"""Machines out of network namespaces, and their cables. Needs root.
+"""Machines out of network namespaces, and their cables.
 
 Inside ``private_namespaces``, names and addresses belong to one bed, and no route leads out of it.
+``HERE`` is the bed's own namespace, wherever a function takes a machine's name.
 """
 
 import contextlib
 import ctypes
+import functools
 import os
 import shutil
 import signal
@@ -20,7 +22,9 @@ from nfvportal.datapath.linux.syscalls import (
     inside_network,
     make_mounts_private,
     new_network,
+    set_interface_up,
     unshare,
+    write_sysctls,
 )
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.launch import LabForbidden
@@ -29,6 +33,7 @@ from tests.bed.processes import run
 CLONE_FS: Final = 0x200
 # For a test's own namespace: some kernels start with Multipath TCP off.
 MPTCP_ON: Final = "sysctl -eqw net.mptcp.enabled=1"
+HERE: Final = ""
 MACHINES: Final = Path("/run/netns")
 MANAGEMENT: Final = "management"  # a bridge with the portal's address
 PORTAL_ADDRESS: Final = "10.255.7.1"
@@ -45,6 +50,9 @@ WITH_OWN_SOCKETS: Final = f'mkdir -p "$0" && mount --bind "$0" {SOCKETS} && exec
 # Its input ends with the bed, also if the test run is killed. Daemons outlive their agents on purpose.
 JANITOR: Final = f"read _; for name in $(ls {MACHINES}); do ip netns pids $name | xargs -r kill -KILL; done"
 
+# The probe forks the test process and creates namespaces; its result does not change.
+isolation_problem = functools.cache(probe_isolation)
+
 
 @contextlib.contextmanager
 def private_namespaces() -> Iterator[None]:
@@ -53,7 +61,7 @@ def private_namespaces() -> Iterator[None]:
     Raises:
         LabForbidden: this machine does not allow it.
     """
-    if os.geteuid() != 0 or not (shutil.which("ip") and shutil.which("nft")) or probe_isolation():
+    if os.geteuid() != 0 or not (shutil.which("ip") and shutil.which("nft")) or isolation_problem():
         raise LabForbidden("the test bed needs root, namespaces, iproute2 and nftables")
     with contextlib.ExitStack() as stack:
         network = new_network()
@@ -64,11 +72,26 @@ def private_namespaces() -> Iterator[None]:
         stack.enter_context(
             subprocess.Popen(["sh", "-c", JANITOR], stdin=subprocess.PIPE, start_new_session=True)
         )
-        run("ip", "link", "set", "lo", "up")
-        run("ip", "link", "add", MANAGEMENT, "address", "02:00:00:00:07:01", "type", "bridge")
-        run("ip", "address", "add", f"{PORTAL_ADDRESS}/24", "dev", MANAGEMENT)
-        _set_up_quietly(MANAGEMENT)
+        _prepare_network()
         yield
+
+
+def _prepare_network() -> None:
+    set_interface_up("lo", True)
+    mptcp_on()
+
+
+def mptcp_on() -> None:
+    """Some kernels start a namespace with Multipath TCP off, and keep it off in a user namespace."""
+    with contextlib.suppress(OSError):
+        write_sysctls({"net/mptcp/enabled": "1"})
+
+
+def add_management() -> None:
+    """Create the bridge on which a portal listens."""
+    ip(HERE, f"link add {MANAGEMENT} address 02:00:00:00:07:01 type bridge")
+    ip(HERE, f"address add {PORTAL_ADDRESS}/24 dev {MANAGEMENT}")
+    _set_up_quietly(MANAGEMENT)
 
 
 @contextlib.contextmanager
@@ -89,7 +112,7 @@ def _replace_run_and_resolver() -> None:
     resolver = Path("/etc/resolv.conf").resolve()
     run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
     ours = resolver if resolver.is_relative_to("/run") else Path("/run/resolv.conf")
-    for folder in (MACHINES, Path("/run/lock"), ours.parent):
+    for folder in (MACHINES, Path("/run/lock"), Path(SOCKETS), ours.parent):
         folder.mkdir(parents=True, exist_ok=True)
     ours.write_text(f"nameserver {NAME_SERVER}\n")
     run("mount", "--bind", ours, resolver)
@@ -108,8 +131,18 @@ def machines() -> set[str]:
 def add_machines(*names: str) -> None:
     for name in names:
         run("ip", "netns", "add", name)
-        ip(name, "link set lo up")
-        run(*inside(name, *MPTCP_ON.split()))
+        with at(name):
+            _prepare_network()
+
+
+@contextlib.contextmanager
+def at(name: str) -> Iterator[None]:
+    """Move this thread into a machine's network. Sockets and processes that it creates stay there."""
+    if name == HERE:
+        yield
+        return
+    with (MACHINES / name).open() as network, inside_network(network.fileno()):
+        yield
 
 
 def remove_machine(name: str) -> None:
@@ -133,6 +166,8 @@ def kill_all(name: str) -> None:
 
 def inside(name: str, *command: str) -> tuple[str, ...]:
     """Return the command that runs another one on a machine."""
+    if name == HERE:
+        return command
     apart = ("sh", "-c", WITH_OWN_SOCKETS, f"{SOCKETS}/{name}") if "-gw" in name else ()
     return ("ip", "netns", "exec", name, *apart, *command)
 
@@ -142,8 +177,10 @@ def on(name: str, *commands: str) -> str:
     return "".join(run(*inside(name, *command.split())) for command in commands)
 
 
-def ip(name: str, words: str) -> str:
-    return run("ip", "-n", name, *words.split())
+def ip(name: str, *commands: str) -> str:
+    """Run commands of ``ip`` on a machine, and return what they printed."""
+    with at(name):
+        return "".join(run("ip", *command.split()) for command in commands)
 
 
 def nft(name: str, commands: str) -> str:
@@ -151,8 +188,18 @@ def nft(name: str, commands: str) -> str:
 
 
 def wire(near: str, port: str, far: str, other: str) -> None:
+    """Cable two ports, and bring them up. Only the near machine can be ``HERE``."""
     ip(near, f"link add {port} up type veth peer name {other} netns {far}")
     ip(far, f"link set {other} up")
+
+
+def attach(name, interface, address, router, port, router_address, *, is_default=True):
+    """Cable a machine to a router. ``address`` has the prefix length of their network."""
+    wire(router, port, name, interface)
+    ip(name, f"address add {address} dev {interface}")
+    ip(router, f"address add {router_address}/{address.partition('/')[2]} dev {port}")
+    if is_default:
+        ip(name, f"route add default via {router_address}")
 
 
 def connect_management(name: str, interface: str = "mgmt") -> str:
@@ -170,9 +217,9 @@ class Host(NamedTuple):
 
     name: str
 
-    def socket(self, kind: int) -> socket.socket:
-        with (MACHINES / self.name).open() as network, inside_network(network.fileno()):
-            opened = socket.socket(socket.AF_INET, kind)
+    def socket(self, kind: int, family: int = socket.AF_INET, protocol: int = 0) -> socket.socket:
+        with at(self.name):
+            opened = socket.socket(family, kind, protocol)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         return opened
 
@@ -181,8 +228,9 @@ class Host(NamedTuple):
 
 
 def socket_of(name: str, protocol: str, address: str = "", port: int | None = 0) -> socket.socket:
-    """Return a machine's ``tcp`` or ``udp`` socket. Without a port, it is not bound."""
-    opened = Host(name).socket({"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}[protocol])
+    """Return a machine's ``tcp`` or ``udp`` socket, of the address's family. Without a port, it is not bound."""
+    kind = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}[protocol]
+    opened = Host(name).socket(kind, socket.AF_INET6 if ":" in address else socket.AF_INET)
     if port is not None:
         opened.bind((address, port))
     return opened

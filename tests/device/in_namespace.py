@@ -1,33 +1,24 @@
-"""Run a test's body in a network namespace of its own: real kernel, nothing of it stays."""
+"""Run a test's body in a process and a bed of its own, without a portal. It can add machines."""
 
 import functools
 import json
 import os
-import subprocess
 import traceback
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any, ParamSpec
 
 import pytest
 
-from nfvportal.datapath.linux.syscalls import (
-    CLONE_NEWNET,
-    CLONE_NEWNS,
-    CLONE_NEWUSER,
-    make_mounts_private,
-    unshare,
-    write_sysctls,
-)
-from nfvportal.lab.isolation import probe_isolation
+from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWUSER, unshare
+from nfvportal.lab.launch import LabForbidden
+from tests.bed import network
 from tests.support.waiting import wait_until
 
 P = ParamSpec("P")
 # What the child says when the body found that this machine cannot run it.
 SKIPPED = "skipped: "
-# The probe forks the test process and creates namespaces; its result does not change.
-_isolation_problem = functools.cache(probe_isolation)
 
 
 def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
@@ -35,7 +26,7 @@ def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
 
     @functools.wraps(body)
     def run(*args: P.args, **kwargs: P.kwargs) -> None:
-        if reason := _isolation_problem():
+        if reason := network.isolation_problem():
             pytest.skip(f"no namespaces: {reason}")
         reader, writer = os.pipe()
         pid = os.fork()
@@ -56,52 +47,30 @@ def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
 
 
 def _failure_of(body: Callable[[], None]) -> str:
-    is_root = os.geteuid() == 0
     try:
-        enter()
-        if is_root:
-            _private_wireguard_sockets()
-        body()
-    except pytest.skip.Exception as skipped:
+        with own_bed():
+            body()
+    except (pytest.skip.Exception, LabForbidden) as skipped:
         return f"{SKIPPED}{skipped}"
     except BaseException:
         return traceback.format_exc()
     return ""
 
 
-def enter() -> None:
-    """Move this process into a network namespace of its own."""
+def own_bed() -> AbstractContextManager[None]:
+    """Return ``private_namespaces``. An ordinary user's process first becomes root of a user namespace, for good."""
     user_id, group_id = os.geteuid(), os.getegid()
-    if user_id == 0:
-        unshare(CLONE_NEWNET)
-    else:
-        unshare(CLONE_NEWUSER | CLONE_NEWNET)
+    if user_id != 0:
+        unshare(CLONE_NEWUSER | CLONE_NEWNET | CLONE_NEWNS)
         Path("/proc/self/setgroups").write_text("deny")
         Path("/proc/self/uid_map").write_text(f"0 {user_id} 1")
         Path("/proc/self/gid_map").write_text(f"0 {group_id} 1")
-    ip("link set lo up")
-    mptcp_on()
-
-
-def mptcp_on() -> None:
-    """Some kernels start a namespace with Multipath TCP off, and keep it off in a user namespace."""
-    with suppress(OSError):
-        write_sysctls({"net/mptcp/enabled": "1"})
-
-
-def _private_wireguard_sockets() -> None:
-    """``wireguard-go`` keeps a socket per interface name there, and tests that run in parallel use the same names."""
-    unshare(CLONE_NEWNS)
-    make_mounts_private()
-    Path("/run/wireguard").mkdir(exist_ok=True)
-    subprocess.run(["mount", "-t", "tmpfs", "none", "/run/wireguard"], check=True)
+    return network.private_namespaces()
 
 
 def ip(command: str) -> str:
     """Run ``ip`` in this namespace; return what it prints."""
-    done = subprocess.run(["ip", *command.split()], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, f"ip {command}: {done.stderr}"
-    return done.stdout
+    return network.ip(network.HERE, command)
 
 
 def ip_json(command: str) -> list[dict[str, Any]]:

@@ -10,8 +10,8 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from tests.bed.faults import black_hole, dropped
-from tests.bed.internet import HEADQUARTERS, HOSTS, OTHER_BRANCH, PUBLIC, SHOP, WEB, attach
-from tests.bed.network import add_machines, inside, ip, socket_of
+from tests.bed.internet import HEADQUARTERS, HOSTS, OTHER_BRANCH, PUBLIC, SHOP, WEB
+from tests.bed.network import add_machines, attach, inside, ip, socket_of
 from tests.bed.processes import run
 from tests.bed.traffic import seen_as
 from tests.support import shop

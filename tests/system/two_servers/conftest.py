@@ -6,7 +6,7 @@ import pytest
 
 from apps.mptcp import engine
 from nfvportal.datapath.plane.jit.builds import is_ready
-from tests.bed.network import private_namespaces
+from tests.bed.network import add_management, private_namespaces
 from tests.bed.portal import portal_folder
 from tests.bed.processes import Processes
 from tests.support.rack import loops_ensure
@@ -24,6 +24,7 @@ def two_servers():
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(portal_folder())
         stack.enter_context(private_namespaces())
+        add_management()
         listener = Listener()
         stack.callback(listener.end)
         portal = TwoServers(stack.enter_context(Processes(folder)), listener)

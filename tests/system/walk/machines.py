@@ -16,11 +16,11 @@ from collections import Counter
 from pathlib import Path
 
 from nfvportal.datapath.linux.syscalls import inside_network, offloads_on
-from tests.bed.internet import attach
 from tests.bed.network import (
     MACHINES,
     NAME_SERVER,
     add_machines,
+    attach,
     connect_management,
     inside,
     ip,

@@ -24,8 +24,9 @@ from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.formats.device_spec import SPLIT_BY
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network, new_network, write_sysctls
+from tests.bed.network import mptcp_on
 from tests.device.chains.agent.rack_chains import in_sequence
-from tests.device.in_namespace import ip, mptcp_on
+from tests.device.in_namespace import ip
 from tests.support.journal import journal_of
 from tests.support.rack import MACS, SERVERS, Rack, Run
 from tests.support.transfer import exchange
