@@ -33,7 +33,7 @@ def bridging_conflict(point: AttachmentPoint) -> PortUse | None:
 
 
 def mode_of(point: AttachmentPoint) -> str:
-    """Return the mode in force. Releases up to 0.11 accepted a transparent one on a gateway's own ports."""
+    """Return the mode in force. A gateway's own ports are never bridged, whatever is stored."""
     return AttachmentMode.ROUTED if bridging_conflict(point) else point.mode
 
 

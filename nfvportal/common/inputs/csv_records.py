@@ -1,18 +1,22 @@
-"""Splits CSV text into records (RFC 4180).
+"""Reads the records of CSV text (RFC 4180), each with its line."""
 
-The standard library's reader cannot report where an unclosed quote began, and its strict mode rejects spaces around a
-quoted cell.
-"""
-
+import csv
+import io
 import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.inputs.text import place
+from nfvportal.common.inputs.text import MAX_TEXT_BYTES, place
 
 MAX_COLUMNS: Final = 1_024
+_STRAY_QUOTE: Final = (
+    "the quote opened in this line is never closed at the end of its cell; "
+    'put the whole cell in quotes, and write a quote inside it as ""'
+)
 _LINE_BREAK: Final = re.compile(r"\r\n?|\n")
+
+csv.field_size_limit(MAX_TEXT_BYTES)
 
 
 class Record(NamedTuple):
@@ -28,26 +32,24 @@ def csv_records(text: str, separator: str, source: str, first_line: int = 1) -> 
     Raises:
         InvalidInputError: a quote is not closed, or a record has more than ``MAX_COLUMNS`` cells.
     """
-    mark = re.escape(separator)
-    cell = re.compile(rf' *+(?:"((?:[^"]++|"")*+)" *+|([^{mark}\r\n]*+))({mark}|\r\n?|\n|\Z)')
-    position, line = 0, first_line
-    while position < len(text):
-        record, ending = Record(line, []), separator
-        while ending == separator:
-            found = cell.match(text, position)
-            assert found is not None, "the unquoted alternative matches anything"
-            inside, bare, ending = found.groups()
-            if inside is None and bare.startswith('"') and bare.count('"') % 2:
-                raise _unclosed_quote(source, line)
-            if len(record.cells) == MAX_COLUMNS:
+    reader = csv.reader(io.StringIO(text, newline=""), delimiter=separator, skipinitialspace=True)
+    # Only the strict mode finds stray quotes, but it also rejects spaces after a quoted cell.
+    unpadded = text if separator == " " else text.replace(" ", "")
+    checker = csv.reader(io.StringIO(unpadded, newline=""), delimiter=separator, strict=True)
+    line = first_line
+    try:
+        for cells in reader:
+            next(checker, None)
+            if len(cells) > MAX_COLUMNS:
                 raise InvalidInputError(place(source, line), f"must have at most {MAX_COLUMNS:,} columns")
-            record.cells.append((bare if inside is None else inside.replace('""', '"')).strip())
-            line += len(_LINE_BREAK.findall(inside)) if inside else 0
-            position = found.end()
-        if line > record.line and _has_swallowed_row(record.cells, separator):
-            raise _unclosed_quote(source, record.line)
-        yield record
-        line += 1
+            record = Record(line, [cell.strip() for cell in cells])
+            next_line = first_line + reader.line_num
+            if next_line > line + 1 and _has_swallowed_row(record.cells, separator):
+                raise InvalidInputError(place(source, line), _STRAY_QUOTE)
+            yield record
+            line = next_line
+    except csv.Error as error:
+        raise InvalidInputError(place(source, line), _STRAY_QUOTE) from error
 
 
 def _has_swallowed_row(cells: list[str], separator: str) -> bool:
@@ -64,10 +66,3 @@ def _has_swallowed_row(cells: list[str], separator: str) -> bool:
         ):
             return True
     return False
-
-
-def _unclosed_quote(source: str, line: int) -> InvalidInputError:
-    return InvalidInputError(
-        place(source, line),
-        'the quote opened in this line is never closed; close it, and write a quote inside quotes as ""',
-    )

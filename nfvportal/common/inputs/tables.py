@@ -20,7 +20,7 @@ _SEPARATORS: Final = ",;\t|"
 _MAX_LINES: Final = 100_000  # including empty ones between rows
 _HEADER_SEARCH_ROWS: Final = 20
 _HEADER_SEARCH_CHARACTERS: Final = 50_000
-_SEPARATOR_LINE: Final = re.compile(r'"?sep=(.)"?[,;\t ]*(?:\r\n?|\n)', re.IGNORECASE)
+_SEPARATOR_LINE: Final = re.compile(r'"?sep=([^"\r\n])"?[,;\t ]*(?:\r\n?|\n)', re.IGNORECASE)
 
 TableContent = str | bytes
 """CSV text, or the bytes of a workbook."""

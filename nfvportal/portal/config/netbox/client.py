@@ -4,14 +4,16 @@ Every request goes to the configured URL. Neither redirects nor the ``next`` lin
 reverse proxy they often name the wrong scheme or host, and they could take the token elsewhere.
 """
 
-import http.client
 import json
 import ssl
 import time
 from collections.abc import Callable, Mapping
-from contextlib import closing
-from typing import Any, Final, NamedTuple
-from urllib.parse import urlencode, urlsplit
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import requests
+from requests.adapters import HTTPAdapter
+from urllib3.exceptions import HTTPError
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.fields import LostSecret
@@ -34,28 +36,19 @@ class NetBoxError(InvalidInputError):
         super().__init__("", message)
 
 
-class Address(NamedTuple):
-    """Where NetBox is. ``path`` is its ``BASE_PATH`` without a trailing slash."""
-
-    scheme: str
-    host: str
-    port: int
-    path: str
-
-
-def address_of(url: str) -> Address:
-    """Return the parts of NetBox's URL, which may end in ``/api``.
+def api_url(url: str) -> str:
+    """Return the root of the API below NetBox's URL, which may end in ``/api`` itself.
 
     Raises:
         InvalidInputError: of the field ``url``.
     """
     try:
         parts = urlsplit(url)
-        port = parts.port or {"http": 80, "https": 443}.get(parts.scheme, 0)
         is_plain = url.isascii() and url.isprintable() and not set(url) & set(" ?#@")
         if parts.scheme in ("http", "https") and parts.hostname and parts.port != 0 and is_plain:
             parts.hostname.encode("idna")  # fails for an empty or overlong label
-            return Address(parts.scheme, parts.hostname, port, parts.path.rstrip("/").removesuffix("/api"))
+            path = parts.path.rstrip("/").removesuffix("/api")
+            return f"{parts.scheme}://{parts.netloc}{path}/api"
     except ValueError:
         pass
     raise InvalidInputError("url", "must look like https://netbox.example.net, without a user or a query")
@@ -98,6 +91,17 @@ def tls_context(ca_certificate: str) -> ssl.SSLContext:
     raise InvalidInputError("ca_certificate", "must be certificates in PEM format, without a private key")
 
 
+class _OwnTrust(HTTPAdapter):
+    """Verifies servers with one TLS context, to which requests must not add its own CAs."""
+
+    def __init__(self, tls: ssl.SSLContext) -> None:
+        super().__init__()
+        self.poolmanager.connection_pool_kw["ssl_context"] = tls
+
+    def cert_verify(self, *_: Any, **__: Any) -> None:
+        """Leave the context as it is."""
+
+
 class Client:
     """One NetBox. ``checkpoint`` is called before each request and may raise to cancel.
 
@@ -107,8 +111,8 @@ class Client:
     def __init__(
         self, url: str, token: str, ca_certificate: str = "", checkpoint: Callable[[], None] = lambda: None
     ) -> None:
-        self._address, self._authorization = address_of(url), authorization(token)
-        self._tls = tls_context(ca_certificate) if self._address.scheme == "https" else None
+        self._api, self._authorization = api_url(url), authorization(token)
+        self._tls = tls_context(ca_certificate) if self._api.startswith("https:") else None
         self._url, self._checkpoint = url, checkpoint
 
     def rows(self, endpoint: str, query: Mapping[str, Any]) -> list[Row]:
@@ -121,20 +125,10 @@ class Client:
     def get(self, endpoint: str, query: Mapping[str, Any]) -> Any:
         """Return the JSON of one response."""
         self._checkpoint()
-        target = f"{self._address.path}/api/{endpoint}/?{urlencode(query, doseq=True)}"
         try:
-            status, location, body = self._request(target)
-        except ssl.SSLCertVerificationError as error:
-            cause = f"{error.verify_message.rstrip('.')}; check the host name, or provide the CA certificate"
-            raise NetBoxError(f"the certificate of {self._url} was rejected: {cause}") from error
-        except ssl.SSLError as error:
-            raise NetBoxError(f"TLS with {self._url} failed: {error.reason}") from error
-        except TimeoutError as error:
-            raise NetBoxError(f"the request to {self._url} for {endpoint} timed out") from error
-        except OSError as error:
-            raise NetBoxError(f"{self._url} is unreachable: {error.strerror or error}") from error
-        except http.client.HTTPException as error:
-            raise NetBoxError(f"the response of {self._url} is incomplete or not HTTP") from error
+            status, location, body = self._request(endpoint, query)
+        except (requests.RequestException, HTTPError) as error:
+            raise NetBoxError(self._unreadable(endpoint, error)) from error
         try:
             content = json.loads(body)
         except (ValueError, RecursionError):
@@ -161,33 +155,44 @@ class Client:
                 return list(rows.values())
             count = page["count"]
 
-    def _request(self, target: str) -> tuple[int, str, bytes]:
-        _, host, port, _ = self._address
-        connection = (
-            http.client.HTTPSConnection(host, port, timeout=CONNECT_TIMEOUT_S, context=self._tls)
-            if self._tls
-            else http.client.HTTPConnection(host, port, timeout=CONNECT_TIMEOUT_S)
-        )
-        headers = {
-            "Authorization": self._authorization,
-            "Accept": "application/json",
-            "User-Agent": "nfvportal",
-        }
-        with closing(connection):
-            connection.connect()
-            connection.sock.settimeout(RESPONSE_TIMEOUT_S)
-            deadline_s, body = time.monotonic() + RESPONSE_TIMEOUT_S, bytearray()
-            connection.request("GET", target, headers=headers)
-            with connection.getresponse() as response:
-                while chunk := response.read1(2**16):
+    def _request(self, endpoint: str, query: Mapping[str, Any]) -> tuple[int, str, bytes]:
+        headers = {"Authorization": self._authorization, "Accept": "application/json"}
+        deadline_s, body = time.monotonic() + RESPONSE_TIMEOUT_S, bytearray()
+        with requests.Session() as session:
+            session.trust_env = False  # a proxy must not get the token, and .netrc must not replace it
+            session.headers["User-Agent"] = "nfvportal"
+            if self._tls:
+                session.mount("https://", _OwnTrust(self._tls))
+            response = session.get(
+                f"{self._api}/{endpoint}/",
+                params=query,
+                headers=headers,
+                timeout=(CONNECT_TIMEOUT_S, RESPONSE_TIMEOUT_S),
+                allow_redirects=False,
+                stream=True,
+            )
+            with response:
+                while chunk := response.raw.read1(2**16, decode_content=True):
                     body += chunk
                     if time.monotonic() > deadline_s:  # the socket's timeout restarts with each byte
-                        raise TimeoutError
+                        raise requests.Timeout
                     if len(body) > MAX_RESPONSE_BYTES:
                         raise NetBoxError(f"a response of {self._url} exceeds {MAX_RESPONSE_BYTES:,} bytes")
-                if response.length:
-                    raise http.client.IncompleteRead(b"")
-                return response.status, response.getheader("Location", ""), bytes(body)
+        return response.status_code, response.headers.get("Location", ""), bytes(body)
+
+    def _unreadable(self, endpoint: str, error: BaseException) -> str:
+        while inner := error.__cause__ or error.__context__:
+            error = inner
+        if isinstance(error, ssl.SSLCertVerificationError):
+            cause = f"{error.verify_message.rstrip('.')}; check the host name, or provide the CA certificate"
+            return f"the certificate of {self._url} was rejected: {cause}"
+        if isinstance(error, ssl.SSLError):
+            return f"TLS with {self._url} failed: {error.reason}"
+        if isinstance(error, TimeoutError | requests.Timeout):
+            return f"the request to {self._url} for {endpoint} timed out"
+        if isinstance(error, OSError):
+            return f"{self._url} is unreachable: {error.strerror or error}"
+        return f"the response of {self._url} is incomplete or not HTTP"
 
     def _failure(self, endpoint: str, status: int, location: str, content: Any) -> str:
         if 300 <= status < 400:

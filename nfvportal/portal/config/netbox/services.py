@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.core.exceptions import ValidationError
@@ -11,7 +12,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
-from nfvportal.portal.config.netbox.client import address_of, authorization, tls_context
+from nfvportal.portal.config.netbox.client import api_url, authorization, tls_context
 from nfvportal.portal.config.netbox.models import Source
 from nfvportal.portal.inventory.services import validation_reported
 
@@ -29,7 +30,7 @@ def source_check(source: Source) -> None:
     Raises:
         InvalidInputError: names the field.
     """
-    address_of(source.url)
+    api_url(source.url)
     authorization(source.token)
     if source.ca_certificate:
         tls_context(source.ca_certificate)
@@ -54,7 +55,7 @@ def source_save(*, source: Source, fields: Mapping[str, Any], actor: Actor) -> S
         source.token = fields.get("token") or (stored.token if stored else "")
         source_check(source)
         # Otherwise an administrator could read the stored token by pointing the source at another server.
-        if stored and not fields.get("token") and address_of(stored.url)[:3] != address_of(source.url)[:3]:
+        if stored and not fields.get("token") and urlsplit(stored.url)[:2] != urlsplit(source.url)[:2]:
             raise InvalidInputError("token", "must be given again when the scheme, host or port changes")
         source.scheduled_at = None
         source.save(update_fields=[*EDITABLE, "token", "scheduled_at"] if stored else None)

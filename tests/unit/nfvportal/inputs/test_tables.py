@@ -61,7 +61,7 @@ def test_a_value_that_looks_like_a_comment_is_data():
 
 
 def test_quotes_inside_a_cell_are_text():
-    assert [row["title"] for row in read('name,title\na,19" rack\nb,"Big" hall')] == [
+    assert [row["title"] for row in read('name,title\na,19" rack\nb, """Big"" hall" ')] == [
         '19" rack',
         '"Big" hall',
     ]
@@ -73,6 +73,7 @@ def test_quotes_inside_a_cell_are_text():
         ('name,title\na,"x\ny"\nb,"open\nc,z', "a.csv line 4: the quote .* never closed"),
         ('name,title\na,"open\nb,"closed"\n', "line 2: the quote .* never closed"),
         ('name,rate_bps,title\na,5,"open\nb,5,rack 19"\n', "line 2: the quote .* never closed"),
+        ('name,title\na,x\nb,"Big" hall', "line 3: .* put the whole cell in quotes"),
         ("name,title,Title\n", "line 1 header: must not contain a column twice: title"),
         ("name,title\na,x\n\n a ,y", "line 4 name: 'a' is given twice, in lines 2 and 4"),
         ("bonn,Bonn\nname,title\nulm,Ulm", "line 1: is a data row above the header"),

@@ -74,7 +74,7 @@ def test_malformed_tokens_are_not_sent(netbox, token):
 )
 def test_malformed_urls(url):
     with pytest.raises(InvalidInputError, match=r"^url: "):
-        client.address_of(url)
+        client.api_url(url)
 
 
 def test_redirect_does_not_take_the_token_elsewhere(netbox):
@@ -118,6 +118,20 @@ def test_closed_port_and_timeout(monkeypatch):
             site_ids(url)
 
 
+def test_the_environment_neither_gets_nor_replaces_the_token(netbox, monkeypatch, tmp_path):
+    with_sites(netbox, 1)
+    (tmp_path / "netrc").write_text("machine 127.0.0.1 login other password other")
+    with NetBox() as proxy:
+        for name, value in {
+            "NETRC": str(tmp_path / "netrc"),
+            "http_proxy": proxy.url,
+            "no_proxy": "",
+        }.items():
+            monkeypatch.setenv(name, value)
+        assert site_ids(netbox.url) == [1]
+    assert proxy.requests == []
+
+
 def self_signed(address):
     key, name, now = (
         ec.generate_private_key(ec.SECP256R1()),
@@ -141,8 +155,10 @@ def tls_netbox(path, certificate, key):
     return NetBox(tls=context)
 
 
-def test_certificates_are_verified(tmp_path):
+def test_certificates_are_verified(tmp_path, monkeypatch):
     certificate, key = self_signed("127.0.0.1")
+    (tmp_path / "bundle").write_text(certificate)
+    monkeypatch.setattr("requests.adapters.DEFAULT_CA_BUNDLE_PATH", str(tmp_path / "bundle"))  # not trusted
     with tls_netbox(tmp_path / "pem", certificate, key) as netbox:
         with pytest.raises(NetBoxError, match=r"certificate .* was rejected"):
             site_ids(netbox.url)
