@@ -2,10 +2,11 @@
 
 import contextlib
 import os
+import re
 import signal
 from collections.abc import Iterator
 
-from tests.bed.network import inside, ip
+from tests.bed.network import inside, ip, nft
 from tests.bed.processes import run
 
 
@@ -71,3 +72,29 @@ def portal_down(portal):
         yield
     finally:
         portal.process.send_signal(signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def cut(name: str, port: str, match: str = "") -> Iterator[None]:
+    """Drop what passes a port in either direction, or only what matches. The carrier stays up."""
+    table = f"inet cut_{port}"
+    chains = (
+        f"chain {hook} {{ type filter hook {hook} priority 0; {key} {port} {match} drop; }};"
+        for hook, key in (("prerouting", "iifname"), ("postrouting", "oifname"))
+    )
+    nft(name, f"table {table} {{ {' '.join(chains)} }}")
+    try:
+        yield
+    finally:
+        nft(name, f"delete table {table}")
+
+
+@contextlib.contextmanager
+def foreign_rule(name: str, hook: str, rule: str):
+    """Add an IPv4 rule at a hook, or at ``dnat``. Yield a function that returns its counter of packets."""
+    kind = "nat hook prerouting priority dstnat" if hook == "dnat" else f"filter hook {hook} priority -200"
+    nft(name, f"table ip own_{hook} {{ chain own {{ type {kind}; {rule}; }}; }}")
+    try:
+        yield lambda: int(re.findall(r"packets (\d+)", nft(name, f"list table ip own_{hook}"))[0])
+    finally:
+        nft(name, f"delete table ip own_{hook}")

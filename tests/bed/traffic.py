@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 from pathlib import Path
 
-from tests.bed.network import inside
+from tests.bed.network import Host, inside, socket_of
 from tests.support.waiting import PATIENCE_S
 
 TRAFFIC = Path(__file__).with_name("traffic_program.py")
@@ -122,3 +122,71 @@ def wait_answered(device: str, server: str) -> None:
 def mirrored(machine: str, server: str, port: str = "8080") -> str:
     """Return the address that a server's ``mirror`` sees; empty if it does not respond."""
     return traffic(machine, "who", server, port).communicate()[0]
+
+
+def open_socket(machine, protocol="udp", address="", port=0):
+    """Return a bound socket, whose calls fail instead of hanging. The address ``::`` selects IPv6."""
+    opened = socket_of(machine, protocol, address, port)
+    opened.settimeout(PATIENCE_S)
+    return opened
+
+
+@contextlib.contextmanager
+def connection(client, server, address, port, server_port=0, wait_s=PATIENCE_S):
+    """Yield both ends of a TCP connection between two machines. The server's is ``None`` if none arrives."""
+    anywhere = "::" if ":" in address else ""
+    with (
+        open_socket(server, "tcp", anywhere, server_port or port) as listener,
+        open_socket(client, "tcp", anywhere) as near,
+    ):
+        listener.listen()
+        near.settimeout(wait_s)
+        if near.connect_ex((address, port)) or not select.select([listener], [], [], wait_s)[0]:
+            yield near, None
+            return
+        with listener.accept()[0] as far:
+            yield near, far
+
+
+# The short waits of the next three are for repeated attempts, and for showing that nothing arrives.
+def connects(client, server, address, port, wait_s=0.2):
+    """Whether a server's machine gets a TCP connection to an address."""
+    with connection(client, server, address, port, wait_s=wait_s) as (_, far):
+        return far is not None
+
+
+def passes(sender, receiver, wait_s=0.3):
+    """Whether a byte gets from one connected socket to another."""
+    try:
+        sender.send(b"x")
+        return bool(select.select([receiver], [], [], wait_s)[0] and receiver.recv(100))
+    except OSError:
+        return False
+
+
+def datagram_source(sender, receiver, address, wait_s=0.1):
+    """Send a datagram to the receiver's port at an address. Return its source on arrival; empty if it is lost."""
+    sender.sendto(b"x", (address, receiver.getsockname()[1]))
+    return receiver.recvfrom(8)[1][0] if select.select([receiver], [], [], wait_s)[0] else ""
+
+
+@contextlib.contextmanager
+def transfer(client, server, address, *, is_upload=False):
+    """Yield the receiving end of a long TCP transfer, and the client's address as the server sees it."""
+
+    def send():
+        with contextlib.suppress(OSError):
+            for _ in range(10_000):
+                sender.sendall(bytes(65_536))
+
+    with session(Host(client), Host(server), address) as (near, far):
+        sender, receiver = (near, far) if is_upload else (far, near)
+        threading.Thread(target=send, daemon=True).start()
+        yield receiver, far.getpeername()[0]
+        sender.shutdown(socket.SHUT_RDWR)
+
+
+def receive(receiver, size_bytes):
+    """Read so many bytes."""
+    with receiver.makefile("rb") as stream:
+        assert len(stream.read(size_bytes)) == size_bytes

@@ -1,50 +1,41 @@
 """Part ``gigabit`` of suite ``wan``: one plain TCP connection through the proxy over two direct 1 Gbit/s links.
 
-    host -- branch =(wan1, wan2)= hub -- server
+    host -- a-gw =(wan1, wan2)= b-gw -- server
 
 The peer is kernel MPTCP from host to server, which the same gateways forward. The lab's emulated links are too slow for
 this, so the links are veth pairs with offloads and a token bucket, and without added delay. CPU time is the whole
 machine's: both gateways, the links, the sender and the receiver. Needs root.
 """
 
-import asyncio
 import contextlib
 import os
 import socket
 import time
-import traceback
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from statistics import median
+from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.host import Host
 from apps.wan.agent.proxy.relay import CONGESTION_CONTROL, IPPROTO_MPTCP
 from nfvportal.datapath.linux.netlink import Netlink
 from nfvportal.server.bench.rows import BenchOptions, Better, Row
 from nfvportal.server.bench.steal import StealMeter, processors_may_halt
-from tests.device.wan.agent.proxy_specs import HUB, at
-from tests.device.wan.agent.tunnel_bed import elsewhere, inside
-from tests.support.waiting import PATIENCE_S, wait_until
-from tests.unit.wan.agent.specs import GATEWAY, HOST, PROXY, Context
+from tests.bed.network import at, private_namespaces
+from tests.bed.offline import OfflineAgent
+from tests.bed.offline_wan import add_direct_wan, wait_proxy
+from tests.bed.wan_specs import ROLE
+from tests.device.wan.agent.proxy_specs import HUB
+from tests.support.waiting import PATIENCE_S
+from tests.unit.wan.agent.specs import GATEWAY, HOST, PROXY
 
 RATIO_GOAL = 0.8
 RATE_BPS = 1_000_000_000
 REPETITIONS, WARM_S, MEASURED_S = 5, 1.0, 3.0
 BLOCK_BYTES = 1 << 20
 SERVER = ("10.2.0.10", 5001)
-
-
-class Bed(NamedTuple):
-    """The process that holds each node's namespace."""
-
-    host: int
-    branch: int
-    hub: int
-    server: int
 
 
 class Transfer(NamedTuple):
@@ -58,9 +49,9 @@ def gigabit_rows(options: BenchOptions) -> list[Row]:
     """Return throughput and CPU time of the proxied connection and of kernel MPTCP, measured in turn."""
     count = options.repetitions or (1 if options.quick else REPETITIONS)
     rows = []
-    with processors_may_halt(), gigabit_bed() as bed:
+    with processors_may_halt(), gigabit_wan():
         for direction in ("upload", "download"):
-            meter, run = StealMeter(), partial(transfer, bed, is_upload=direction == "upload")
+            meter, run = StealMeter(), partial(transfer, is_upload=direction == "upload")
             proxied, kernel = zip(
                 *[(run(socket.IPPROTO_TCP), run(IPPROTO_MPTCP)) for _ in range(count)], strict=True
             )
@@ -88,15 +79,15 @@ def _row(
     return Row(figure, round(median(values), 3), unit, goal, better, len(values), spread, detail)
 
 
-def transfer(bed: Bed, protocol: int, *, is_upload: bool) -> Transfer:
+def transfer(protocol: int, *, is_upload: bool) -> Transfer:
     """Measure one connection that the host opens, after its slow start.
 
     Raises:
         RuntimeError: the connection did not use both links.
     """
-    before = _link_bytes(bed)
+    before = _link_bytes()
     # The listener stays open, because further subflows join through it.
-    with _socket(bed.server, protocol) as listener, _socket(bed.host, protocol) as client:
+    with _socket("server", protocol) as listener, _socket("host", protocol) as client:
         listener.bind(SERVER)
         listener.listen()
         client.connect(SERVER)
@@ -109,13 +100,13 @@ def transfer(bed: Bed, protocol: int, *, is_upload: bool) -> Transfer:
             gigabits = _receive(receiver, PATIENCE_S) * 8 / 1e9
             result = Transfer(gigabits / (time.monotonic() - began_s), (_busy_s() - busy_s) / gigabits)
             sending.result()
-    carried_bytes = [now - then for now, then in zip(_link_bytes(bed), before, strict=True)]
+    carried_bytes = [now - then for now, then in zip(_link_bytes(), before, strict=True)]
     if min(carried_bytes) < sum(carried_bytes) / 20:
         raise RuntimeError(f"a connection of protocol {protocol} used one link: {carried_bytes} bytes")
     return result
 
 
-def _socket(node: int, protocol: int) -> socket.socket:
+def _socket(node: str, protocol: int) -> socket.socket:
     with at(node):
         made = socket.socket(proto=protocol)
     made.settimeout(PATIENCE_S)
@@ -124,8 +115,8 @@ def _socket(node: int, protocol: int) -> socket.socket:
     return made
 
 
-def _link_bytes(bed: Bed) -> list[int]:
-    with at(bed.branch), Netlink() as kernel:
+def _link_bytes() -> list[int]:
+    with at("a-gw"), Netlink() as kernel:
         counters = kernel.counters()
     links = (counters[link["interface"]] for link in GATEWAY["links"])
     return [link.rx_bytes + link.tx_bytes for link in links]
@@ -152,7 +143,7 @@ def _busy_s() -> float:
 
 
 @contextlib.contextmanager
-def gigabit_bed() -> Iterator[Bed]:
+def gigabit_wan() -> Iterator[None]:
     """Run the four nodes with their roles, until the proxy takes connections."""
     branch, hub = (
         {
@@ -162,48 +153,18 @@ def gigabit_bed() -> Iterator[Bed]:
         }
         for spec in ({**GATEWAY, "proxy": PROXY}, HUB)
     )
-    roles = ((Host, HOST), (Gateway, branch), (Gateway, hub), (Host, {"addresses": []}))
-    with contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(elsewhere(partial(_serve, *role))) for role in roles]
-        bed = Bed(*(pid for pid, _ in nodes))
-        _wire(bed)
-        for _, start in nodes:
-            start()
-        sockets, listener = Path(f"/proc/{bed.branch}/net/tcp"), " 00004E7F:12B1 "  # 127.78.0.0:4785
-        wait_until(lambda: listener in sockets.read_text(), "the proxy takes connections")
-        yield bed
-
-
-def _serve(kind: type[Host | Gateway], spec: dict[str, Any], wait: Callable[[], object]) -> None:
-    async def serve() -> None:
-        role = kind(Context())
-        try:
-            await role.apply(spec)
-            await asyncio.to_thread(wait)
-        except Exception:  # the forked process would end without a message
-            traceback.print_exc()
-        finally:
-            await role.close()
-
-    asyncio.run(serve())
-
-
-def _wire(bed: Bed) -> None:
-    for link in GATEWAY["links"]:
-        name = link["interface"]
-        inside(bed.branch, f"ip link add {name} type veth peer name {name} netns {bed.hub}")
-        for gateway, address in ((bed.branch, link["local"]), (bed.hub, link["peer"])):
-            inside(
-                gateway,
-                f"ip address add {address}/30 dev {name}",
-                f"ip link set {name} up",
-                f"tc qdisc add dev {name} root tbf rate {RATE_BPS}bit burst 256k latency 10ms",
-            )
-    for gateway, host, networks in (
-        (bed.branch, bed.host, ("10.1.1", "10.1.2")),
-        (bed.hub, bed.server, ("10.2.0",)),
-    ):
-        inside(gateway, "ip link set lo up", f"ip link add lan0 up type veth peer name lan0 netns {host}")
-        inside(gateway, *(f"ip address add {network}.1/24 dev lan0" for network in networks))
-        inside(host, "ip link set lan0 up", f"ip address add {networks[0]}.10/24 dev lan0")
-        inside(host, f"ip route add default via {networks[0]}.1")
+    roles = {
+        "server": ("wan.host", {"addresses": []}),
+        "b-gw": (ROLE, hub),
+        "a-gw": (ROLE, branch),
+        "host": ("wan.host", HOST),
+    }
+    with TemporaryDirectory() as folder, private_namespaces(), contextlib.ExitStack() as stack:
+        add_direct_wan(f"rate {RATE_BPS}bit burst 256k latency 10ms")
+        for machine, (role, spec) in roles.items():
+            agent = stack.enter_context(OfflineAgent(machine, Path(folder, machine), machine))
+            agent.want(role, spec)
+            agent.start("--roles", role)
+            agent.wait_applied()
+        wait_proxy()
+        yield

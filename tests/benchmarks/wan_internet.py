@@ -7,15 +7,11 @@ from itertools import product
 from statistics import median
 
 from nfvportal.server.bench.rows import BenchOptions, Row
-from tests.device.wan.agent.internet_bed import (
-    FIBER,
-    HEADQUARTERS,
-    SERVER,
-    UNREACHABLE,
-    InternetBed,
-    internet_bed,
-    receive,
-)
+from tests.bed.faults import cut
+from tests.bed.network import on
+from tests.bed.offline_wan import FIBER, offline_wan, public_address, wait_proxy
+from tests.bed.traffic import receive, transfer
+from tests.bed.wan_specs import HEADQUARTERS, SERVER, UNREACHABLE
 from tests.support.waiting import wait_until
 
 REPETITIONS = 5
@@ -29,12 +25,12 @@ def internet_rows(options: BenchOptions) -> list[Row]:
     """Return the time from a black hole to the first new connection, and a bonded download's gain over one link."""
     count = 1 if options.quick else options.repetitions or REPETITIONS
     rows = []
-    with internet_bed() as bed:
+    with offline_wan() as wan:
         for figure, target, state in (
             ("break_out_failover", SERVER, "up"),
             ("break_out_failover_by_tunnel", UNREACHABLE, "unverified"),
         ):
-            times_ms = [_failover_ms(bed, target, state, at / count) for at in range(count)]
+            times_ms = [_failover_ms(wan, target, state, at / count) for at in range(count)]
             rows.append(
                 Row(
                     figure,
@@ -46,13 +42,14 @@ def internet_rows(options: BenchOptions) -> list[Row]:
                     (min(times_ms), max(times_ms)),
                 )
             )
-        bed.wait_providers(fiber="unverified", lte="unverified")
-        bed.shape(LINK_MBPS)
-        local_mbps = _download_mbps(bed)
-        bed.configure("headquarters", adds_default_route=True, has_proxy=True)
-        bed.wait_proxy()
-        wait_until(lambda: bed.source_seen() == HEADQUARTERS, "the policy applies")
-        bonded_mbps = _download_mbps(bed)
+        wan.wait_providers(fiber="unverified", lte="unverified")
+        for link in ("fiber", "lte"):
+            on("net", f"tc qdisc replace dev {link} root tbf rate {LINK_MBPS}mbit burst 16k latency 30ms")
+        local_mbps = _download_mbps()
+        wan.configure("headquarters", has_proxy=True)
+        wait_proxy()
+        wait_until(lambda: public_address() == HEADQUARTERS, "the policy applies")
+        bonded_mbps = _download_mbps()
     detail = {"local_mbps": local_mbps, "bonded_mbps": bonded_mbps}
     return [
         *rows,
@@ -71,7 +68,7 @@ def internet_rows(options: BenchOptions) -> list[Row]:
 def bufferbloat_rows(options: BenchOptions) -> list[Row]:
     """Return how much a break-out transfer delays a ping on a slow line with a deep queue, without and with QoS."""
     count, rows = 25 if options.quick else 100, []
-    with internet_bed() as bed:
+    with offline_wan() as wan:
         # The modem queues uploads, so they pass through a device of the provider.
         for command in (
             "ip link add modem up type ifb",
@@ -82,18 +79,18 @@ def bufferbloat_rows(options: BenchOptions) -> list[Row]:
                 for name in ("modem", "fiber")
             ),
         ):
-            bed.run("net", command)
+            on("net", command)
         for qos_mbps, algorithms in ((SLOW_MBPS, ("cubic", "bbr")), (0, ("cubic",))):
-            bed.configure("local", qos_mbps=qos_mbps)
+            wan.configure("local", qos_mbps=qos_mbps)
             wait_until(
-                lambda on=bool(qos_mbps): ("down" in bed.run("a", "nft list ruleset netdev")) == on, "QoS"
+                lambda on=bool(qos_mbps): ("down" in on("a-gw", "nft list ruleset netdev")) == on, "QoS"
             )
-            wait_until(lambda: bed.source_seen() == FIBER, "the slow line is active")
+            wait_until(lambda: public_address() == FIBER, "the slow line is active")
             for direction, algorithm in product(("upload", "download"), algorithms):
                 for node in ("host", "net"):
-                    bed.run(node, f"ip route replace {PEERS[node]} congctl {algorithm}")
-                idle_ms = min(_pings_ms(bed, 15))  # the previous transfer may still fill the queue
-                pings_ms, rate_mbps = _loaded_pings_ms(bed, count, is_upload=direction == "upload")
+                    on(node, f"ip route replace {PEERS[node]} congctl {algorithm}")
+                idle_ms = min(_pings_ms(15))  # the previous transfer may still fill the queue
+                pings_ms, rate_mbps = _loaded_pings_ms(count, is_upload=direction == "upload")
                 rows.append(
                     Row(
                         f"ping_rise_{direction}_{algorithm}_{'with' if qos_mbps else 'without'}_qos",
@@ -109,37 +106,37 @@ def bufferbloat_rows(options: BenchOptions) -> list[Row]:
     return rows
 
 
-def _pings_ms(bed: InternetBed, count: int) -> list[float]:
-    output = bed.run("host", f"ping -n -i 0.2 -W 2 -c {count} {SERVER}")
+def _pings_ms(count: int) -> list[float]:
+    output = on("host", f"ping -n -i 0.2 -W 2 -c {count} {SERVER}")
     return [float(each) for each in re.findall(r"time=([0-9.]+)", output)]
 
 
-def _loaded_pings_ms(bed: InternetBed, count: int, *, is_upload: bool) -> tuple[list[float], float]:
-    with bed.download(is_reversed=is_upload) as (receiver, _), ThreadPoolExecutor(1) as pool:
+def _loaded_pings_ms(count: int, *, is_upload: bool) -> tuple[list[float], float]:
+    with transfer("host", "net", SERVER, is_upload=is_upload) as (receiver, _), ThreadPoolExecutor(1) as pool:
         receive(receiver, 1_500_000)  # past slow start
-        pings, began_s, size_bytes = pool.submit(_pings_ms, bed, count), time.monotonic(), 0
+        pings, began_s, size_bytes = pool.submit(_pings_ms, count), time.monotonic(), 0
         while not pings.done():
             size_bytes += len(receiver.recv(65_536))
         return pings.result(), size_bytes * 8 / 1e6 / (time.monotonic() - began_s)
 
 
-def _failover_ms(bed: InternetBed, target: str, state: str, phase_s: float) -> int:
-    bed.configure("off")  # ends the hold-down of the previous trial
-    bed.wait_providers()
-    bed.configure("local", targets=[target])
-    bed.wait_providers(fiber=state, lte=state)
+def _failover_ms(wan, target: str, state: str, phase_s: float) -> int:
+    wan.configure("off")  # ends the hold-down of the previous trial
+    wan.wait_providers()
+    wan.configure("local", targets=[target])
+    wan.wait_providers(fiber=state, lte=state)
     time.sleep(2 + phase_s)
-    wait_until(lambda: bed.active() == "fiber", "the preferred provider is active")
-    with bed.cut("fiber"):
+    wait_until(lambda: wan.active_provider() == "fiber", "the preferred provider is active")
+    with cut("net", "fiber"):
         began_s = time.monotonic()
-        assert any(bed.source_seen(timeout_s=0.02) for _ in range(1000)), "no failover"
+        assert any(public_address(wait_s=0.02) for _ in range(1000)), "no failover"
         elapsed_s = time.monotonic() - began_s
         time.sleep(2)  # a shorter outage would be learned as a stall
     return round(1000 * elapsed_s)
 
 
-def _download_mbps(bed: InternetBed) -> float:
-    with bed.download() as (client, _):
+def _download_mbps() -> float:
+    with transfer("host", "net", SERVER) as (client, _):
         receive(client, DOWNLOAD_BYTES // 2)
         began_s = time.monotonic()
         receive(client, DOWNLOAD_BYTES)

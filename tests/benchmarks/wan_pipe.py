@@ -18,10 +18,26 @@ from nfvportal.lab.topology import LinkShape
 from nfvportal.lab.traces import mean_rate_bps, read_trace
 from nfvportal.server.bench.rows import BenchOptions, Row
 from tests import CHECKOUT
+from tests.bed.lines import line
+from tests.bed.network import on
+from tests.bed.offline_wan import HOST, link_states, wait_proxy
+from tests.bed.traffic import open_socket
+from tests.bed.wan_specs import SERVER
 from tests.benchmarks import wan_pipe_clients as clients
 from tests.benchmarks.wan_recordings import names_of
-from tests.device.wan.agent.internet_bed import HOST, SERVER
-from tests.device.wan.agent.lines_bed import BULK_PORT, HOST_6, HOSTS, LINES, SERVER_6, line, lines_bed
+from tests.device.wan.agent.bonding import (
+    BULK_PORT,
+    HOST_6,
+    HOSTS,
+    LINES,
+    SERVER_6,
+    alone,
+    bond,
+    downloading,
+    fetch_s,
+    wan_on_lines,
+)
+from tests.support.waiting import wait_until
 
 SIZES, REPETITIONS = (30_000, 300_000, 3_000_000), 3
 WARM_S, MEASURED_S, PAUSE_S = 3.0, 7.0, 0.6
@@ -46,10 +62,10 @@ def lines_rows(options: BenchOptions) -> list[Row]:
         )
     for name in ["unequal"] if options.quick else pairs:
         with (
-            lines_bed(**dict(zip(LINES, pairs[name], strict=True))) as bed,
-            clients.quic_server(bed, SIZES) if clients.has_quic() else contextlib.nullcontext(),
+            wan_on_lines(**dict(zip(LINES, pairs[name], strict=True))) as wan,
+            clients.quic_server(SIZES) if clients.has_quic() else contextlib.nullcontext(),
         ):
-            own = _pair_rows(name, bed, options.repetitions or REPETITIONS)
+            own = _pair_rows(name, wan, options.repetitions or REPETITIONS)
         sys.stderr.write("".join(f"wan {row.figure}: {row.value:.2f} {row.detail}\n" for row in own))
         rows += own
     return [*rows, *_call_rows()]
@@ -65,21 +81,25 @@ def _recorded_pairs():
     return {"fibre_lte": (line(20, 20), phones[0]), "two_lte": tuple(phones[:2])} if phones[1:] else {}
 
 
-def _mean_rates(bed):
+def _mean_rates(wan):
     return {
         name: tuple(map(mean_rate_bps, shape.trace[::-1])) if shape.trace else (shape.rate_bps,) * 2
-        for name, shape in bed.shapes.items()
+        for name, shape in wan.lines.shapes.items()
     }
 
 
-def _rewind(bed):
-    bed.lay(**{name: shape for name, shape in bed.shapes.items() if shape.trace})
+def _wait_links(wan):
+    wait_until(lambda: set(link_states(wan.branch).values()) <= {"up", "pausing", "lossy"}, "the links work")
+
+
+def _rewind(wan):
+    wan.lines.lay(**{name: shape for name, shape in wan.lines.shapes.items() if shape.trace})
     time.sleep(PAUSE_S)
 
 
-def _mbps(bed, download):
+def _mbps(wan, download):
     """Return the rate of a download, which is a context that yields a counter of bytes."""
-    _rewind(bed)
+    _rewind(wan)
     with download as count:
         time.sleep(WARM_S)
         before, began_s = count(), time.monotonic()
@@ -87,18 +107,16 @@ def _mbps(bed, download):
         return round(8e-6 * (count() - before) / (time.monotonic() - began_s), 2)
 
 
-def _tcp(bed, sources=(HOST,)):
+def _tcp(sources=(HOST,)):
     server = SERVER_6 if ":" in sources[0] else SERVER
-    return bed.downloading([bed.client(each) for each in sources], (server, BULK_PORT))
+    return downloading([open_socket("host", "tcp", each) for each in sources], (server, BULK_PORT))
 
 
-def _times_s(bed, count):
-    fetchers = {"tcp": bed.fetch_s} | (
-        {"quic": partial(clients.quic_fetch_s, bed)} if clients.has_quic() else {}
-    )
+def _times_s(wan, count):
+    fetchers = {"tcp": fetch_s} | ({"quic": clients.quic_fetch_s} if clients.has_quic() else {})
 
     def once_s(fetch, size):
-        _rewind(bed)
+        _rewind(wan)
         return fetch(size)
 
     return {
@@ -108,39 +126,38 @@ def _times_s(bed, count):
     }
 
 
-def _pair_rows(pair, bed, count):
-    means = _mean_rates(bed)
+def _pair_rows(pair, wan, count):
+    means = _mean_rates(wan)
     # A user enters what a cellular line reaches at its best.
     entered = {
-        name: tuple(bps * (2 if bed.shapes[name].trace else 1) for bps in means[name]) for name in LINES
+        name: tuple(bps * (2 if wan.lines.shapes[name].trace else 1) for bps in means[name]) for name in LINES
     }
     tunnels, direct, quic = {}, {}, {}
     for name in reversed(LINES):
-        bed.alone("local", name, entered)
-        bed.wait_providers(**{name: "up"})
-        direct[name] = _mbps(bed, _tcp(bed))
-        bed.alone("headquarters", name, entered)
-        bed.wait_links()
-        tunnels[name] = _mbps(bed, _tcp(bed))
+        alone(wan, "local", name, entered)
+        wan.wait_providers(**{name: "up"})
+        direct[name] = _mbps(wan, _tcp())
+        alone(wan, "headquarters", name, entered)
+        _wait_links(wan)
+        tunnels[name] = _mbps(wan, _tcp())
         if clients.has_quic():
-            quic[name] = _mbps(bed, clients.quic_downloads(bed, 8))
-    alone_s = _times_s(bed, count)
-    bed.configure(None)
-    bed.wait_applied()
-    peers = {"kernel_mptcp": _mbps(bed, clients.kernel_mptcp(bed))}
+            quic[name] = _mbps(wan, clients.quic_downloads(8))
+    alone_s = _times_s(wan, count)
+    wan.configure(None)
+    peers = {"kernel_mptcp": _mbps(wan, clients.kernel_mptcp())}
     if shutil.which("glorytun"):
-        peers["glorytun"] = _mbps(bed, clients.glorytun(bed, means))
-    bed.bond("headquarters", entered, has_qos=True)
-    bed.wait_proxy()
-    bed.wait_links()
+        peers["glorytun"] = _mbps(wan, clients.glorytun(means))
+    bond(wan, "headquarters", entered, has_qos=True)
+    wait_proxy()
+    _wait_links(wan)
     time.sleep(WARM_S)
-    times_s = _times_s(bed, count)
-    ours = {"tcp": _mbps(bed, _tcp(bed)), "tcp_ipv6": _mbps(bed, _tcp(bed, [HOST_6]))}
+    times_s = _times_s(wan, count)
+    ours = {"tcp": _mbps(wan, _tcp()), "tcp_ipv6": _mbps(wan, _tcp([HOST_6]))}
     if clients.has_quic():
-        ours["eight_quic"] = _mbps(bed, clients.quic_downloads(bed, 8))
-    bed.bond("local", entered, has_qos=True)
-    bed.wait_providers(fiber="up", lte="up")
-    hosts_mbps = _mbps(bed, _tcp(bed, HOSTS))
+        ours["eight_quic"] = _mbps(wan, clients.quic_downloads(8))
+    bond(wan, "local", entered, has_qos=True)
+    wan.wait_providers(fiber="up", lte="up")
+    hosts_mbps = _mbps(wan, _tcp(HOSTS))
 
     def of_sum(figure, mbps, alone, goal):
         detail = {"mbps": mbps, "alone_mbps": alone}
@@ -162,8 +179,8 @@ def _pair_rows(pair, bed, count):
     ]
 
 
-def _call_ms(bed, seconds):
-    output = bed.run("host", f"ping -n -Q 0xb8 -s 160 -i 0.02 -w {seconds} {SERVER}")
+def _call_ms(seconds):
+    output = on("host", f"ping -n -Q 0xb8 -s 160 -i 0.02 -w {seconds} {SERVER}")
     return [float(each) for each in re.findall(r"time=([0-9.]+)", output)]
 
 
@@ -171,12 +188,12 @@ def _call_rows():
     """The only line falls from 25 to 5 Mbit/s under a download, and recovers. Its queue then holds a second."""
     rows = []
     for mode in ("headquarters", "local"):
-        with lines_bed(fiber=line(25, 30, 200), lte=line(8, 40)) as bed:
-            bed.impair("lte", "blackhole")
-            bed.bond(mode, has_qos=True)
+        with wan_on_lines(fiber=line(25, 30, 200), lte=line(8, 40)) as wan:
+            wan.lines.impair("lte", "blackhole")
+            bond(wan, mode, has_qos=True)
             time.sleep(WARM_S)
-            idle_ms = median(_call_ms(bed, 2))
-            with _tcp(bed) as count:
+            idle_ms = median(_call_ms(2))
+            with _tcp() as count:
 
                 def rate_bps(during, count=count):
                     before, began_s = count(), time.monotonic()
@@ -184,10 +201,10 @@ def _call_rows():
 
                 time.sleep(WARM_S)
                 _, whole_bps = rate_bps(partial(time.sleep, WARM_S))
-                bed.impair("fiber", "rate", 5e6)
+                wan.lines.impair("fiber", "rate", 5e6)
                 time.sleep(3)
-                delays_ms, slow_bps = rate_bps(partial(_call_ms, bed, 12))
-                bed.impair("fiber")
+                delays_ms, slow_bps = rate_bps(partial(_call_ms, 12))
+                wan.lines.impair("fiber")
                 seconds = (
                     at for at in range(1, 31) if rate_bps(partial(time.sleep, 1))[1] >= 0.9 * whole_bps
                 )

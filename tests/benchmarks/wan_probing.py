@@ -14,7 +14,7 @@ from apps.wan.agent.gateway import Gateway
 from apps.wan.engine.probe_pace import MONTH_S, idle_detection_s, idle_interval_s
 from apps.wan.specs.gateway import probe_interval_ms
 from nfvportal.server.bench.rows import BenchOptions, Row
-from tests.device.in_namespace import enter, ip_json
+from tests.device.in_namespace import ip_json, own_bed
 from tests.device.wan.agent.many_pairs import ManyPairs, address, failures, states
 from tests.support.waiting import wait_until
 from tests.unit.wan.agent.specs import Context
@@ -52,8 +52,7 @@ def _live(pairs: ManyPairs, measure: Measure, watch_s: float) -> list[Row]:
         finally:
             await gateway.close()
 
-    enter()
-    with pairs.branches():
+    with own_bed(), pairs.branches():
         return asyncio.run(live())
 
 

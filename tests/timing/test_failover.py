@@ -17,7 +17,7 @@ LOST_PINGS_MAX = (
 
 
 def has_moved_off_fiber(journal: GatewayJournal) -> bool:
-    states, mapping = journal.state()
+    states, mapping = journal.links_and_map()
     return states["fiber"] == "down" and mapping["1"] in ("dsl", "lte") and mapping["2"] == "dsl"
 
 
@@ -43,7 +43,7 @@ def test_a_cut_moves_the_map_at_both_ends_and_packets_go_on(branch: Branch, kind
         assert [move["index"] for move in data["moves"]] == [1]
         assert 0 < data["detection_ms"] < 1000
         assert 0 <= data["action_ms"] < 1000
-    maps = [journal.state()[1] for journal in branch.journals.values()]
+    maps = [journal.links_and_map()[1] for journal in branch.journals.values()]
     assert maps[0] == maps[1], "both ends chose the same link without talking"
     assert branch.link_of(1) == maps[0]["1"]
     sent, answered = pings.finish()
@@ -120,12 +120,12 @@ def test_three_links_fail_within_a_second_and_the_first_that_is_back_carries_all
 def test_a_gateway_killed_during_a_cut_comes_back_to_the_right_map(branch: Branch) -> None:
     branch.lab.fault("fiber", "blackhole")
     branch.wait_both(has_moved_off_fiber, "the fiber's subnet has moved")
-    before = branch.journals["gw-a"].state()[1]
+    before = branch.journals["gw-a"].links_and_map()[1]
     branch.lab.agent_kill("gw-a")
     pings = Pings(branch, 200)
     journal = branch.journals["gw-a"]
     wait_until(lambda: journal.news("wan.gateway.state"), "the agent knows all links again")
-    states, mapping = journal.state()
+    states, mapping = journal.links_and_map()
     assert {name for name, state in states.items() if state == "down"} == {"fiber"}
     assert mapping == before
     assert branch.journals["gw-b"].failures()[1:] == [], "the peer's absence is no failure of a link"

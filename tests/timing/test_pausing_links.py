@@ -36,7 +36,7 @@ def whole_branch() -> Iterator[Branch]:
 
 def test_a_steady_link_takes_in_what_leaves_although_a_faster_one_works(branch: Branch) -> None:
     branch.lab.fault("fiber", "blackhole")
-    branch.wait_both(lambda journal: journal.state()[0]["fiber"] == "pausing", "the fibre pauses")
+    branch.wait_both(lambda journal: journal.links_and_map()[0]["fiber"] == "pausing", "the fibre pauses")
     branch.mend()
     branch.lab.fault("dsl", "blackhole")
     wait_until(lambda: "dsl" not in {branch.link_of(2, name) for name in GATEWAYS}, "its subnet has left")

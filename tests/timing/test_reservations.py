@@ -5,6 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from apps.wan.engine.delay_histogram import merged, percentile_ms
+from tests.bed.wan_specs import ROLE
 from tests.device.wan.agent.branch import gateway_spec, running_branch
 from tests.device.wan.agent.reserved_load import node_sockets, offer, reservation
 
@@ -28,14 +29,12 @@ LOAD = {
 MULTIPLIER = 10
 
 
-def configure(branch, revision, **entries):
-    for side in "ab":
-        branch.tell(f"gw-{side}", "wan.gateway", gateway_spec(side, MULTIPLIER) | entries, revision)
+def configure(branch, **entries):
+    branch.configure(lambda side: gateway_spec(side, MULTIPLIER) | entries)
 
 
 def history(journal, column, number):
-    batches = (each for each in journal.samples() if number in each.get("reservation", ()) and column in each)
-    return [batch[column][batch["reservation"].index(number)] for batch in batches]
+    return [row[column] for row in journal.rows(ROLE, column) if row.get("reservation") == number]
 
 
 def reported(journal, column):
@@ -68,7 +67,7 @@ def expect_rates(branch, direction, wanted):
 def test_guarantees_hold_under_load_and_degrade_by_priority():
     with running_branch(MULTIPLIER) as branch:
         journal = branch.journals["gw-a"]
-        configure(branch, 2, reservations=RESERVATIONS)
+        configure(branch, reservations=RESERVATIONS)
         branch.wait_both(lambda each: set(reported(each, "problem").values()) == {""}, "all are applied")
         whole = {CONTROL: 1.5, VIDEO: 12, BULK: 25, PINNED: 2}
         for direction, wanted in (("up", whole), ("down", whole | {BULK: 20})):
@@ -88,7 +87,7 @@ def test_guarantees_hold_under_load_and_degrade_by_priority():
         branch.lab.clear("fiber")
         expect_rates(branch, "up", whole)
 
-        configure(branch, 3, released=list(whole))
+        configure(branch, released=list(whole))
         branch.wait_both(lambda each: set(reported(each, "revision").values()) == {0}, "all are removed")
         for gateway in branch.journals:
             assert "htb" not in branch.output(gateway, "tc qdisc show")

@@ -6,6 +6,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,8 @@ from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.lab.launch import launched_lab
+from tests.bed.offline import AgentFiles
+from tests.bed.wan_specs import ROLE
 from tests.support.journal import journal_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -63,34 +66,26 @@ def gateway_spec(side: str, multiplier: int = 5) -> dict[str, Any]:
     }
 
 
-class GatewayJournal:
-    """What one gateway's agent has told so far, folded to its present state."""
+class GatewayJournal(AgentFiles):
+    """A gateway's agent in the lab, with its events folded to the present state of its links."""
 
-    def __init__(self, state_dir: Path) -> None:
-        self._state_dir = state_dir
-        self.mark = 0
-
-    def events(self) -> list[dict[str, Any]]:
-        """Return all events, oldest first."""
-        return [line for line in journal_of(self._state_dir) if "event" in line]
-
-    def samples(self) -> list[dict[str, list[Any]]]:
-        """Return the columns of all batches of samples, oldest first."""
-        return [line["samples"] for line in journal_of(self._state_dir) if "samples" in line]
+    mark = 0  # the length of the journal when the branch was last mended
 
     def news(self, kind: str) -> list[dict[str, Any]]:
         """Return the data of the events of a type since the mark."""
-        return [event["data"] for event in self.events()[self.mark :] if event["event"] == kind]
+        return [line["data"] for line in journal_of(self.folder)[self.mark :] if line.get("event") == kind]
 
     def failures(self) -> list[tuple[str, str]]:
         """Return (link, direction) of the failures since the mark."""
         return [(data["link"], data["direction"]) for data in self.news("wan.link_failed")]
 
-    def state(self) -> tuple[dict[str, str], dict[str, str]]:
+    def links_and_map(self) -> tuple[dict[str, str], dict[str, str]]:
         """Return (link -> state, map)."""
         states: dict[str, str] = {}
         mapping: dict[str, str] = {}
-        for event in self.events():
+        for event in journal_of(self.folder):
+            if "event" not in event:
+                continue
             data = event["data"]
             if event["event"] == "wan.gateway.state":
                 states = {link["name"]: link["state"] for link in data["links"]}
@@ -103,7 +98,7 @@ class GatewayJournal:
 
     def is_well(self) -> bool:
         """Whether every link works and every virtual subnet is at home. On a busy machine all links pause at times."""
-        states, mapping = self.state()
+        states, mapping = self.links_and_map()
         return (
             states.keys() == LINKS.keys()
             and {"up", "pausing"}.issuperset(states.values())
@@ -114,10 +109,15 @@ class GatewayJournal:
 class Branch:
     """The running lab and the journals of its gateways."""
 
-    def __init__(self, lab: LabClient, agents: Path) -> None:
+    def __init__(self, lab: LabClient | None, agents: Path) -> None:
         self.lab = lab
-        self._agents = agents
-        self.journals = {name: GatewayJournal(agents / name) for name in GATEWAYS}
+        self.journals = {
+            name: GatewayJournal(agents / name, partial(self._reload, name)) for name in GATEWAYS
+        }
+
+    def _reload(self, node: str) -> None:
+        if self.lab is not None:
+            self.lab.agent_reload(node)
 
     def is_well(self) -> bool:
         """Whether both gateways say that all is well."""
@@ -131,16 +131,17 @@ class Branch:
         try:
             wait_until(self.is_well, "all links are up again and the map is at home")
         except AssertionError as error:
-            told = {name: journal.state() for name, journal in self.journals.items()}
+            told = {name: journal.links_and_map() for name, journal in self.journals.items()}
             raise AssertionError(f"{error}: {told}") from None
         for journal in self.journals.values():
-            journal.mark = len(journal.events())
+            journal.mark = len(journal_of(journal.folder))
 
-    def tell(self, node: str, role: str, spec: dict[str, Any] | None, revision: int) -> None:
-        """Tell an agent what it should do from now on."""
-        desired = {role: {"revision": revision, "spec": spec}}
-        (self._agents / node / "desired.json").write_text(json.dumps(desired))
-        self.lab.agent_reload(node)
+    def configure(self, spec_of: Callable[[str], dict[str, Any]]) -> None:
+        """Give each gateway the spec for its side, and wait until both have applied them."""
+        for side in "ba":
+            self.journals[f"gw-{side}"].want(ROLE, spec_of(side))
+        for journal in self.journals.values():
+            journal.wait_applied()
 
     def wait_both(self, condition: Callable[[GatewayJournal], object], what: str) -> None:
         """Wait until a condition holds at both gateways."""
@@ -168,21 +169,15 @@ def running_branch(multiplier: int = 5, habits: Mapping[str, SilenceHabit] | Non
         pytest.skip(f"no lab: {reason}")
     with tempfile.TemporaryDirectory(prefix="nfvlab-") as name:
         agents = Path(name) / "agents"
-        specs = {
-            "gw-a": {"wan.gateway": gateway_spec("a", multiplier)},
-            "gw-b": {"wan.gateway": gateway_spec("b", multiplier)},
-            "branch-host": {"wan.host": HOST_SPEC},
-        }
-        for node, roles in specs.items():
-            (agents / node).mkdir(parents=True)
-            desired = {role: {"revision": 1, "spec": spec} for role, spec in roles.items()}
-            (agents / node / "desired.json").write_text(json.dumps(desired))
-        for node in GATEWAYS:
-            (agents / node / "wan.gateway").mkdir()
-            StallProfiles(agents / node / "wan.gateway").save(habits or {})
+        branch = Branch(None, agents)
+        AgentFiles(agents / "branch-host", lambda: None).want("wan.host", HOST_SPEC)
+        for node, journal in branch.journals.items():
+            journal.want(ROLE, gateway_spec(node[-1], multiplier))
+            (journal.folder / ROLE).mkdir()
+            StallProfiles(journal.folder / ROLE).save(habits or {})
         arguments = ["--agents-dir", str(agents), "--portal", "none", "--journal"]
         with launched_lab(Path(name), "branch", arguments) as client:
-            branch = Branch(client, agents)
+            branch.lab = client
             wait_until(branch.is_well, "all links are up and the map is at home")
             yield branch
 

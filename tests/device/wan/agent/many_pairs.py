@@ -1,18 +1,20 @@
-"""A headquarters and any number of branches over two providers; one other process is the gateways of all branches."""
+"""A headquarters and any number of branches over two providers; one agent is the gateways of all branches."""
 
-import asyncio
-import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 from apps.wan.agent.gateway import Gateway
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, unshare
+from tests.bed.network import add_machines, at
+from tests.bed.offline import OfflineAgent
+from tests.bed.wan_specs import ROLE
 from tests.device.in_namespace import ip
 from tests.support.waiting import PATIENCE_S
-from tests.unit.wan.agent.specs import Context, own_gateway
+from tests.unit.wan.agent.specs import Context
 
 HEADQUARTERS = 65_000
 MACS = ("02:00:00:00:01:0a", "02:00:00:00:01:0b")  # of the branches, and of the headquarters
@@ -50,36 +52,20 @@ class ManyPairs:
 
     @contextmanager
     def branches(self) -> Iterator[None]:
-        """Wire this namespace to the branches, and let them work; they end with the block."""
-        (ready, is_ready), (go, end) = os.pipe(), os.pipe()
-        numbers, pid = range(1, self.count + 1), os.fork()
-        if pid == 0:
-            try:
-                os.close(end)
-                unshare(CLONE_NEWNET)
-                os.write(is_ready, b"1")
-                os.read(go, 1)
-                _add_addresses(numbers, [HEADQUARTERS], MACS[1])
-                asyncio.run(self._run_until(lambda: os.read(go, 1) == b""))
-            finally:
-                os._exit(0)
-        os.read(ready, 1)
+        """Wire this namespace to a machine with the branches, which work until the block ends."""
+        numbers = range(1, self.count + 1)
+        add_machines("branches")
         for wire in (1, 2):
-            ip(
-                f"link add wan{wire} address {MACS[1]} type veth peer name wan{wire} address {MACS[0]} netns {pid}"
-            )
-        os.write(end, b"1")
-        try:
-            _add_addresses([HEADQUARTERS], numbers, MACS[0])
+            ends = f"wan{wire} address {MACS[1]} type veth peer name wan{wire} address {MACS[0]}"
+            ip(f"link add {ends} netns branches")
+        _add_addresses([HEADQUARTERS], numbers, MACS[0])
+        with at("branches"):
+            _add_addresses(numbers, [HEADQUARTERS], MACS[1])
+        with TemporaryDirectory() as folder, OfflineAgent("branches", Path(folder), "branches") as agent:
+            agent.want(ROLE, self.spec("a"))
+            agent.start("--roles", ROLE)
+            agent.wait_applied()
             yield
-        finally:
-            os.close(end)
-            os.waitpid(pid, 0)
-
-    async def _run_until(self, is_over: Callable[[], object]) -> None:
-        async with own_gateway() as gateway:
-            await gateway.apply(self.spec("a"))
-            await asyncio.to_thread(is_over)
 
 
 def address(wire: int, number: int) -> str:

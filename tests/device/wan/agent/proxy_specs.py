@@ -1,12 +1,8 @@
 """Both ends of the TCP proxy."""
 
-import contextlib
-from collections.abc import Iterator
 from functools import partial
-from pathlib import Path
 from unittest.mock import Mock, patch
 
-from nfvportal.datapath.linux.syscalls import inside_network
 from tests.unit.wan.agent.specs import GATEWAY, PROXY
 
 # Fast probes, or real-time priority, would leave an emulated CPU no time for the proxy.
@@ -22,9 +18,3 @@ HUB = {
     "remote_prefixes": [],
     "proxy": HUB_PROXY,
 }
-
-
-@contextlib.contextmanager
-def at(pid: int) -> Iterator[None]:
-    with Path(f"/proc/{pid}/ns/net").open("rb") as namespace, inside_network(namespace.fileno()):
-        yield

@@ -17,8 +17,8 @@ from apps.wan.agent.routing.bird import MAX_RECEIVED, Bird
 from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
 from nfvportal.datapath.linux import detached
+from tests.bed.network import HERE, add_machines, inside, on, wire
 from tests.device.in_namespace import in_namespace, ip, ip_json
-from tests.device.wan.agent.tunnel_bed import elsewhere, inside
 from tests.support.lan_router import LanRouter, needs_bird
 from tests.support.waiting import wait_until
 from tests.unit.wan.agent.specs import DUAL, GATEWAY, add_lan, add_wan_wires, leaves_by
@@ -43,18 +43,19 @@ class Site:
 @contextmanager
 def peering(neighbour, *prefixes):
     detached.SYSTEMD = Path("/nonexistent")
-    with TemporaryDirectory() as name, elsewhere(lambda wait: wait()) as (pid, _), asyncio.Runner() as runner:
-        ip(f"link add lan0 up type veth peer name eth0 netns {pid}")
+    with TemporaryDirectory() as name, asyncio.Runner() as runner:
+        add_machines("router")
+        wire(HERE, "lan0", "router", "eth0")
         gateway, length = ("fd00:1::1", "64 nodad") if ":" in neighbour.address else ("10.1.1.1", "24")
         ip(f"address add dev lan0 {gateway}/{length}")
-        inside(pid, "ip link set eth0 up", f"ip address add dev eth0 {neighbour.address}/{length}")
+        on("router", f"ip address add dev eth0 {neighbour.address}/{length}")
         options = f'password "{neighbour.password}";' if neighbour.password else ""
         site, router = (
             Site(Path(name), runner, neighbour),
             LanRouter(Path(name), gateway, neighbour.remote_as, options),
         )
         try:
-            with router.running(["nsenter", "-t", str(pid), "-n"], *prefixes):
+            with router.running(list(inside("router")), *prefixes):
                 yield site, router
         finally:
             runner.run(site.bgp.ensure(()))

@@ -1,9 +1,6 @@
 """Passive FTP through a port forward, on a real kernel."""
 
 import asyncio
-import socket
-import subprocess
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,9 +14,9 @@ from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.lan_spec import Forward, LanSpec
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.nftables import nft
-from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, unshare
-from tests.device.in_namespace import in_namespace, ip
-from tests.support.waiting import PATIENCE_S
+from tests.bed.network import HERE, add_machines, attach
+from tests.bed.traffic import open_socket
+from tests.device.in_namespace import in_namespace
 
 PUBLIC, CLIENT, ROUTER, SERVER = "198.51.100.100", "198.51.100.7", "10.1.1.1", "10.1.1.2"
 # Kernels with the fix for CVE-2025-68206 work in either order, so this drops what the others would break.
@@ -33,24 +30,10 @@ OLDER_KERNEL = """table ip older {
 
 def sockets_behind(interface, address, router, count):
     """Return TCP sockets of a new host behind an interface of this namespace."""
-    gateway = Path("/proc/self").resolve().name
-
-    def create():
-        unshare(CLONE_NEWNET)
-        script = f"""link add eth0 type veth peer name {interface} netns {gateway}
-            address add {address}/24 dev eth0
-            link set eth0 up
-            route add default via {router}"""
-        subprocess.run(["ip", "-batch", "-"], input=script, text=True, check=True)
-        return [socket.socket() for _ in range(count)]
-
-    with ThreadPoolExecutor(1) as pool:
-        made = pool.submit(create).result()
-    ip(f"address add {router}/24 dev {interface}")
-    ip(f"link set {interface} up")
-    for each in made:
-        each.settimeout(PATIENCE_S)
-    return made
+    machine = f"behind-{interface}"
+    add_machines(machine)
+    attach(machine, "eth0", f"{address}/24", HERE, interface, router)
+    return [open_socket(machine, "tcp", port=None) for _ in range(count)]
 
 
 def reconcile(**lan):

@@ -2,7 +2,6 @@
 
 import asyncio
 import itertools
-import os
 import shutil
 import subprocess
 from collections.abc import Callable
@@ -18,13 +17,15 @@ from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.tunnels import endpoint_names
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from nfvportal.agent import portal_names
+from tests.bed.network import HERE, add_machines, at, on, wire
+from tests.bed.offline_wan import needs_root_and_wireguard, offline_wan
+from tests.bed.wan_specs import HUB, PORTS, ROLE, spec_of
 from tests.device.in_namespace import add_wire, in_namespace, ip
-from tests.device.wan.agent import tunnel_bed
 from tests.device.wan.agent.host_firewall import BRANCH, nft, shell
-from tests.device.wan.agent.tunnel_bed import elsewhere, inside, joined, spec_of, states
 from tests.support.waiting import wait_until
+from tests.unit.wan.agent.specs import Context
 
-pytestmark = tunnel_bed.needs_wireguard
+pytestmark = needs_root_and_wireguard
 IDS = itertools.count(1)
 
 
@@ -55,12 +56,14 @@ def lines(results: list[dict[str, Any]]) -> str:
     return "\n".join("{check} {status} {links}: {message} {fix}".format_map(each) for each in results)
 
 
-def operate(side: str, folder: Path, scenario: Callable[[Operator], object]) -> None:
+def operate(context: Context, spec: dict[str, Any], scenario: Callable[[Operator], object]) -> None:
+    """Run a gateway in this process, where its timers and files can be replaced."""
+
     async def live() -> None:
-        gateway = await joined(side, folder)
+        gateway = Gateway(context)
         try:
-            key = (folder / ("b.pub" if side == "a" else "a.pub")).read_text()
-            await asyncio.to_thread(scenario, Operator(gateway, spec_of(side, key)))
+            await gateway.apply(spec)
+            await asyncio.to_thread(scenario, Operator(gateway, spec))
         finally:
             await gateway.withdraw()
             await gateway.close()
@@ -73,14 +76,11 @@ def settings_for_tests(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(diagnostics, "WATCH_EVERY_S", 0.2)
     monkeypatch.setattr(host_checks, "TIMEOUT_S", 0.2)
     monkeypatch.setattr(host_checks, "RESOLV_CONF", tmp_path / "resolv.conf")
-    # The control sockets of wireguard-go are named by port and shared with tests that run in parallel.
-    first = 50_000 + 2 * (os.getpid() % 5000)
-    monkeypatch.setattr(tunnel_bed, "PORTS", {"fiber": first, "lte": first + 1})
 
 
 @in_namespace
-def test_faults_at_a_headquarters_are_named_with_their_fixes(tmp_path: Path) -> None:
-    port = tunnel_bed.PORTS["lte"]
+def test_faults_at_a_headquarters_are_named_with_their_fixes() -> None:
+    port = PORTS["lte"]
 
     def scenario(hub: Operator) -> None:
         blocked = f"tunnel failed ['lte']: Firewall chain in (table ip guard) drops UDP port {port} on eth0"
@@ -102,7 +102,8 @@ def test_faults_at_a_headquarters_are_named_with_their_fixes(tmp_path: Path) -> 
         pair = parse_pair_spec(hub.spec)
         underestimated = ObservedLink(pair, pair.links[0], "up", None, mtu_bytes=1320)
         wait_until(lambda: next(check_mtu(underestimated)).status == "ok", "a ping overrules the probes")
-        inside(router, "nft -f -", text=nft("meta length > 1400 drop", "accept").split("END")[1])
+        with at("net"):
+            shell(nft("meta length > 1400 drop", "accept"))
         hub.expect("The path carries packets of 1320 bytes, but not 1420.")
         assert "firewall ok" in hub.run(), "our own tables are no finding"
         shell(nft(""))
@@ -112,29 +113,30 @@ def test_faults_at_a_headquarters_are_named_with_their_fixes(tmp_path: Path) -> 
         shell("nft 'add chain ip guard out { type nat hook postrouting priority 100; masquerade; }'")
         hub.expect("nat failed ['fiber', 'lte']: Firewall chain out (table ip guard) applies NAT")
         wait_until(
-            lambda: states(hub.gateway)["lte"] in ("up", "pausing"), "the advised rule opened the port"
+            lambda: hub.gateway.snapshot()["links"][1]["state"] in ("up", "pausing"),
+            "the advised rule opened the port",
         )
 
-    with (
-        elsewhere(lambda wait: wait()) as (router, start_router),
-        elsewhere(lambda wait: operate("a", tmp_path, lambda _: wait())) as (branch, start_branch),
-    ):
-        tunnel_bed.wire(branch, router)
-        add_wire("lan0", "10.2.0.1/24")
+    with offline_wan(has_nat=True) as wan, at("b-gw"):
+        ip(f"address delete {HUB}/24 dev lo")
+        add_wire("lan0", f"{HUB}/24")
+        shell("ip route delete default")
         shell(
             f"nft 'table ip guard {{ chain in {{ type filter hook input priority 0; udp dport {port} drop; }}; }}'"
         )
-        start_router()
-        start_branch()
-        operate("b", tmp_path, scenario)
+        wan.branch.want(ROLE, spec_of("a", wan.keys["b"]))
+        wan.branch.start("--roles", ROLE)
+        context = Context()
+        context.state_dir = wan.headquarters.folder / ROLE
+        operate(context, spec_of("b", wan.keys["a"]), scenario)
 
 
 @in_namespace
 def test_a_branch_names_a_private_headquarters_address_and_a_missing_route(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def scenario(branch: Operator) -> None:
-        report, port = branch.run(), tunnel_bed.PORTS["fiber"]
+        report, port = branch.run(), PORTS["fiber"]
         assert (
             "nat failed ['fiber']: The branch connects to the headquarters at 172.31.0.2, a private" in report
         )
@@ -150,21 +152,21 @@ def test_a_branch_names_a_private_headquarters_address_and_a_missing_route(
         branch.spec["internet"] = {"mode": "local", "targets": ["192.168.1.1"]}
         branch.run()
         wait_until(lambda: "'up'" in str(branch.gateway.snapshot()["providers"]), "the provider replies")
-        inside(router, "sysctl -q net.ipv4.icmp_echo_ignore_all=1")
+        on("router", "sysctl -q net.ipv4.icmp_echo_ignore_all=1")
         branch.expect("uplink failed ['fiber']: eth1 is up, but its provider does not reach the Internet.")
         branch.expect("dns skipped []: Name server 192.168.1.1 cannot be checked while the provider of eth1")
 
-    monkeypatch.setattr(tunnel_bed, "HEADQUARTERS", "172.31.0.2")
     monkeypatch.setattr(endpoint_names, "_from_system", lambda _: [])
     monkeypatch.setattr(portal_names, "RESOLVER_FILES", ())
-    (tmp_path / "b.pub").write_text("b" * 42 + "A=")
-    with elsewhere(lambda wait: wait()) as (router, start_router):
-        start_router()
-        ip(f"link add eth1 up type veth peer name down0 netns {router}")
-        inside(router, "ip address add 192.168.1.1/24 dev down0", "ip link set down0 up")
-        shell("ip address add 192.168.1.2/24 dev eth1; ip route add default via 192.168.1.1")
-        add_wire("eth2", "192.168.2.2/24")
-        operate("a", tmp_path, scenario)
+    add_machines("router")
+    wire(HERE, "eth1", "router", "down0")
+    on("router", "ip address add 192.168.1.1/24 dev down0")
+    shell("ip address add 192.168.1.2/24 dev eth1; ip route add default via 192.168.1.1")
+    add_wire("eth2", "192.168.2.2/24")
+    spec = spec_of("a", "b" * 42 + "A=")
+    for link in spec["links"]:
+        link["tunnel"]["endpoint"] = "172.31.0.2"
+    operate(Context(), spec, scenario)
 
 
 @in_namespace

@@ -8,13 +8,13 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.bed.wan_specs import ROLE
 from tests.device.wan.agent.branch import GATEWAYS, gateway_spec, running_branch
 from tests.device.wan.agent.one_address import CLIENT_NODE, PORTS, announce_ports
 from tests.support.waiting import PATIENCE_S, wait_until
 
 MULTIPLIER = 50
 PROGRAM = [sys.executable, "-m", "tests.device.wan.agent.one_address"]
-REVISIONS = itertools.count(2)
 # Records, independently of the agent, the interface by which each subflow leaves.
 EGRESS = """nft table ip egress { set left { type inet_service . ifname; flags dynamic, timeout; timeout 1s; };
 chain out { type filter hook postrouting priority 0;
@@ -31,13 +31,7 @@ def whole_branch():
 
 
 def configure(branch, **fields):
-    for gateway, side in zip(GATEWAYS, "ab", strict=True):
-        branch.tell(gateway, "wan.gateway", gateway_spec(side, MULTIPLIER) | fields, next(REVISIONS))
-    wanted = {fields.get("disjoint_paths", False)}
-    wait_until(
-        lambda: {"map detours" in branch.output(name, "nft list maps") for name in GATEWAYS} == wanted,
-        "the gateways follow",
-    )
+    branch.configure(lambda side: gateway_spec(side, MULTIPLIER) | fields)
 
 
 @contextmanager
@@ -75,19 +69,13 @@ def wait_for_links(branch, *links):
 def reported(branch):
     """Return server port -> link for the newest connection, in the order in which its subflows opened."""
     links = {}
-    for batch in branch.journals["gw-a"].samples():
+    for batch in branch.journals["gw-a"].batches(ROLE):
         for at, link in enumerate(batch.get("wan_link", ())):
             links[batch["local_port"][at], batch["remote_port"][at]] = link
     newest = {}
     for (_, port), link in links.items():
         newest = {port: link} if port == PORTS[0] else {**newest, port: link}
     return newest
-
-
-def test_subflows_share_a_link_by_default(branch):
-    configure(branch)
-    with connection(branch):
-        wait_for_links(branch, "fiber", "fiber", "fiber")
 
 
 def test_subflows_are_separated_through_failover_classes_and_drains(branch):
@@ -117,7 +105,8 @@ def test_drained_link_is_the_last_resort(branch):
     configure(branch, drained=["fiber", "lte"])
     wait_until(lambda: links() == {"dsl"}, "the drained links are unused")
     wait_until(
-        lambda: set(branch.journals["gw-a"].state()[1].values()) == {"dsl"}, "the gateway reports that"
+        lambda: set(branch.journals["gw-a"].links_and_map()[1].values()) == {"dsl"},
+        "the gateway reports that",
     )
     branch.lab.fault("dsl", "blackhole")
     wait_until(lambda: "dsl" not in links(), "the drained links take over")

@@ -4,7 +4,6 @@ import asyncio
 import queue
 import shutil
 import socket
-import subprocess
 import threading
 
 import pytest
@@ -15,21 +14,15 @@ from apps.wan.agent.tunnels import endpoint_names
 from apps.wan.agent.tunnels.endpoint_names import EndpointNames
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from nfvportal.agent import portal_names
+from tests.bed.network import HERE, add_machines, on, wire
+from tests.bed.offline_wan import needs_root_and_wireguard
+from tests.bed.wan_specs import HEADQUARTERS, spec_of
 from tests.device.in_namespace import add_wire, in_namespace, ip
-from tests.device.wan.agent.tunnel_bed import (
-    HEADQUARTERS,
-    Kept,
-    elsewhere,
-    inside,
-    needs_wireguard,
-    spec_of,
-    tunnels,
-)
 from tests.support.waiting import PATIENCE_S
 from tests.support.web import eventually
-from tests.unit.wan.agent.specs import changed
+from tests.unit.wan.agent.specs import Context, changed
 
-pytestmark = needs_wireguard
+pytestmark = needs_root_and_wireguard
 
 
 @pytest.fixture(autouse=True)
@@ -80,9 +73,8 @@ def test_the_last_good_address_survives_failures_and_restarts(tmp_path, monkeypa
     asyncio.run(scenario())
 
 
-@needs_wireguard
 @in_namespace
-def test_the_tunnel_follows_the_name(tmp_path, monkeypatch):
+def test_the_tunnel_follows_the_name(monkeypatch):
     add_wire("eth1", "203.0.113.1/24")
     addresses = ["203.0.113.20", "203.0.113.21"]
     monkeypatch.setattr(
@@ -91,16 +83,17 @@ def test_the_tunnel_follows_the_name(tmp_path, monkeypatch):
     monkeypatch.setattr(endpoint_names, "RESOLVE_EVERY_S", 0)
     monkeypatch.setattr(gateway_module, "RECONCILE_EVERY_S", 0.1)
     spec = spec_of("a", "B" * 42 + "A=")
-    # wireguard-go's sockets are shared by all network namespaces, so the interface needs a name of its own.
-    link = {**spec["links"][0], "interface": "wg40077a"}
-    link["tunnel"] |= {"port": 40_077, "endpoint_name": "hq.example.com"}
+    link = spec["links"][0]
+    link["tunnel"]["endpoint_name"] = "hq.example.com"
 
     async def scenario():
-        gateway, home = Gateway(Kept(tmp_path / "a")), {"1": "fiber", "2": "fiber"}
+        gateway, home = Gateway(Context()), {"1": "fiber", "2": "fiber"}
         try:
             await gateway.apply({**spec, "links": [link], "home": home, "map": home})
             while addresses:
-                await eventually(lambda: tunnels(gateway)[0]["endpoint"] == f"{addresses[0]}:40077")
+                await eventually(
+                    lambda: gateway.snapshot()["tunnels"][0]["endpoint"] == f"{addresses[0]}:40001"
+                )
                 addresses.pop(0)
         finally:
             await gateway.withdraw()
@@ -125,17 +118,15 @@ def test_the_second_provider_resolves_the_name_while_the_first_drops_everything(
         assert not names.unresolved
         await names.close()
 
-    with elsewhere(lambda wait: wait()) as (router, start_router):
-        start_router()
-        add_wire("eth1", "192.168.1.2/24")
-        ip(f"link add eth2 up type veth peer name down0 netns {router}")
-        inside(router, "ip address add 192.168.2.1/24 dev down0", "ip link set down0 up")
-        ip("address add 192.168.2.2/24 dev eth2")
-        for at in (1, 2):
-            ip(f"route add default via 192.168.{at}.1 metric {at}")
-        command = f"nsenter -t {router} -n dnsmasq --no-daemon --conf-file=/dev/null --no-resolv"
-        with subprocess.Popen([*command.split(), "--host-record=hq.example.com,192.0.2.9"]) as server:
-            try:
-                asyncio.run(scenario())
-            finally:
-                server.terminate()
+    add_machines("router")
+    add_wire("eth1", "192.168.1.2/24")
+    wire(HERE, "eth2", "router", "down0")
+    ip("address add 192.168.2.2/24 dev eth2")
+    on("router", "ip address add 192.168.2.1/24 dev down0")
+    for at in (1, 2):
+        ip(f"route add default via 192.168.{at}.1 metric {at}")
+    on(
+        "router",
+        "dnsmasq --conf-file=/dev/null --pid-file= --no-resolv --host-record=hq.example.com,192.0.2.9",
+    )
+    asyncio.run(scenario())

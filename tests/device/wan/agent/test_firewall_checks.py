@@ -3,7 +3,6 @@
 import shutil
 import socket
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
@@ -22,10 +21,10 @@ from apps.wan.engine.diagnosis import Result
 from apps.wan.formats.gateway_spec import GatewaySettings, StandbySpec, parse_pair_spec
 from apps.wan.formats.lan_spec import Dhcp, Forward, LanSpec, Network
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
-from nfvportal.datapath.linux.syscalls import CLONE_NEWNET, unshare
+from tests.bed.network import HERE, add_machines, attach, socket_of
+from tests.bed.wan_specs import spec_of
 from tests.device.in_namespace import add_wire, in_namespace
 from tests.device.wan.agent.host_firewall import BRANCH, nft, shell
-from tests.device.wan.agent.tunnel_bed import spec_of
 
 HOST, SERVER = "10.1.1.10", "10.2.0.10"
 DOCKER = """*filter
@@ -84,21 +83,10 @@ FIREWALLS = {
 
 def host_at(interface: str, address: str) -> socket.socket:
     """Return a UDP socket in a new namespace behind an interface."""
-    router, gateway = address[:-1], Path("/proc/self").resolve().name
-
-    def create() -> socket.socket:
-        unshare(CLONE_NEWNET)
-        shell(
-            f"ip link add eth0 up type veth peer name {interface} netns {gateway}; "
-            f"ip address add {address}/24 dev eth0; ip route add default via {router}"
-        )
-        return socket.socket(type=socket.SOCK_DGRAM)
-
-    with ThreadPoolExecutor(1) as pool:
-        opened = pool.submit(create).result()
-    opened.bind((address, 5000))
-    shell(f"ip address add {router}/24 dev {interface}; ip link set {interface} up")
-    return opened
+    machine = f"behind-{interface}"
+    add_machines(machine)
+    attach(machine, "eth0", f"{address}/24", HERE, interface, address[:-1])
+    return socket_of(machine, "udp", address, 5000)
 
 
 @contextmanager

@@ -2,90 +2,86 @@
 
 import os
 import select
-import shutil
 import socket
 import sys
 
 import pytest
 
 from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
-from tests.device.wan.agent.internet_bed import FIBER, HOST, LTE, SERVER, InternetBed
-from tests.device.wan.agent.internet_probes import TRACE, connects, datagram_source
+from tests.bed.network import Host, inside, on
+from tests.bed.offline_wan import FIBER, HOST, LTE, needs_root_and_wireguard, offline_wan, public_address
+from tests.bed.processes import run
+from tests.bed.traffic import connects, datagram_source, open_socket
+from tests.bed.wan_specs import ROLE, SERVER
+from tests.device.wan.agent.host_firewall import TRACE
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 
-pytestmark = [
-    pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("wg"), reason="needs root and wireguard-tools"),
-]
+pytestmark = needs_root_and_wireguard
 OPEN_PORT, CLOSED_PORT, MODEM = 22, 23, "192.168.1.1"
 
 
 @pytest.fixture
-def bed(tmp_path):
-    bed = InternetBed(tmp_path / f"nfvguard-{os.getpid()}")
-    try:
-        bed.start()
-        netfilter = bed.new_socket("a", socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+def wan(tmp_path):
+    with offline_wan() as wan:
+        netfilter = Host("a-gw").socket(socket.SOCK_RAW, socket.AF_NETLINK, NETLINK_NETFILTER)
         with running_systemd(tmp_path / "service", netfilter) as systemd:
-            (bed.state_dir("a") / "guard").symlink_to(systemd.service.state_dir / "guard")
-            bed.configure("local", inbound=[f"tcp:{OPEN_PORT}"])
-            bed.wait_providers(fiber="up", lte="up")
-            wait_until(lambda: bed.source_seen() in (FIBER, LTE), "hosts reach the Internet")
-            yield bed
-    finally:
-        bed.stop()
+            (wan.branch.folder / "guard").symlink_to(systemd.service.state_dir / "guard")
+            wan.configure("local", inbound=[f"tcp:{OPEN_PORT}"])
+            wan.wait_providers(fiber="up", lte="up")
+            wait_until(lambda: public_address() in (FIBER, LTE), "hosts reach the Internet")
+            yield wan
 
 
-def forwarding(bed):
-    return bed.run("a", "sysctl -n net.ipv4.ip_forward").strip()
+def forwarding():
+    return on("a-gw", "sysctl -n net.ipv4.ip_forward").strip()
 
 
-def explained(bed):
-    return bed.run("a", sys.executable, "-c", TRACE).split()
+def explained():
+    return run(*inside("a-gw", sys.executable, "-c", TRACE)).split()
 
 
-def assert_closed(bed):
-    with bed.open("host") as host, bed.open("net") as net:
+def assert_closed():
+    with open_socket("host") as host, open_socket("net") as net:
         assert [datagram_source(host, net, each) for each in (SERVER, MODEM)] == ["", ""]
         net.sendto(b"x", (HOST, host.getsockname()[1]))
         assert not select.select([host], [], [], 0.1)[0]
-    assert not connects(bed, "a", FIBER, CLOSED_PORT)
-    wait_until(lambda: connects(bed, "a", FIBER, OPEN_PORT), "an administrator logs in from outside")
-    wait_until(lambda: connects(bed, "a", "10.1.1.1", CLOSED_PORT, origin="host"), "or from the LAN")
+    assert not connects("net", "a-gw", FIBER, CLOSED_PORT)
+    wait_until(lambda: connects("net", "a-gw", FIBER, OPEN_PORT), "an administrator logs in from outside")
+    wait_until(lambda: connects("host", "a-gw", "10.1.1.1", CLOSED_PORT), "or from the LAN")
 
 
-def test_a_branch_stays_closed_without_its_agent_and_without_nft(bed, tmp_path, monkeypatch):
-    assert explained(bed) == ["forwarded"]
-    with bed.open("host") as host, bed.open("net") as net:
+def test_a_branch_stays_closed_without_its_agent_and_without_nft(wan, tmp_path, monkeypatch):
+    assert explained() == ["forwarded"]
+    with open_socket("host") as host, open_socket("net") as net:
         wait_until(lambda: datagram_source(host, net, MODEM) == FIBER, "the modem's page is reachable")
-        bed.agent_kill("a")
-        bed.run("a", "nft flush ruleset")
+        wan.branch.stop(keeps_children=True)
+        on("a-gw", "nft flush ruleset")
         assert datagram_source(host, net, MODEM) == "", "an open flow does not leave without NAT"
-    assert_closed(bed)
-    assert explained(bed) == ["dropped", "nfvportal_guard_internet"]
+    assert_closed()
+    assert explained() == ["dropped", "nfvportal_guard_internet"]
 
-    bed.run("a", "sysctl -qw net.ipv4.ip_forward=0")
+    on("a-gw", "sysctl -qw net.ipv4.ip_forward=0")
     (tmp_path / "nft").write_text(f"#!/bin/sh\necho >>{tmp_path}/tried; exit 1\n")
     (tmp_path / "nft").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    bed.agent_start("a")
-    wait_until(lambda: "cannot be set up" in bed.state()["pairs"][0]["problem"], "the role fails")
-    assert "needs a kernel" not in bed.state()["pairs"][0]["problem"]
-    assert forwarding(bed) == "0"
-    assert_closed(bed)
+    wan.branch.start("--roles", ROLE)
+    wait_until(lambda: "cannot be set up" in wan.branch.state(ROLE)["pairs"][0]["problem"], "the role fails")
+    assert "needs a kernel" not in wan.branch.state(ROLE)["pairs"][0]["problem"]
+    assert forwarding() == "0"
+    assert_closed()
 
     (tmp_path / "nft").unlink()
-    wait_until(lambda: bed.source_seen() in (FIBER, LTE), "the site opens")
+    wait_until(lambda: public_address() in (FIBER, LTE), "the site opens")
 
-    bed.withdraw("a")
-    assert (forwarding(bed), bed.run("a", "nft list tables")) == ("0", "")
+    wan.branch.withdraw(ROLE)
+    assert (forwarding(), on("a-gw", "nft list tables")) == ("0", "")
 
 
-def test_an_unmanaged_site_keeps_its_own_ports_open_and_its_lan_closed(bed):
-    bed.configure(None)
-    bed.wait_applied()
-    bed.agent_kill("a")
-    bed.run("a", "nft flush ruleset")
-    wait_until(lambda: bed.source_seen() == HOST, "nothing outbound is filtered or translated")
-    wait_until(lambda: connects(bed, "a", FIBER, CLOSED_PORT), "the gateway's ports are open")
-    assert not connects(bed, "host", HOST, CLOSED_PORT)
+def test_an_unmanaged_site_keeps_its_own_ports_open_and_its_lan_closed(wan):
+    wan.configure(None)
+    wan.branch.stop(keeps_children=True)
+    on("a-gw", "nft flush ruleset")
+    wait_until(lambda: public_address() == HOST, "nothing outbound is filtered or translated")
+    wait_until(lambda: connects("net", "a-gw", FIBER, CLOSED_PORT), "the gateway's ports are open")
+    assert not connects("net", "host", HOST, CLOSED_PORT)

@@ -4,12 +4,12 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.device.wan.agent.connections import carries, connection, passes
-from tests.device.wan.agent.internet_bed import HOST, SERVER, internet_bed
-from tests.device.wan.agent.internet_probes import needs_root_and_wireguard
-from tests.device.wan.agent.lan_specs import apply
+from tests.bed.network import on
+from tests.bed.offline_wan import HOST, PORT, needs_root_and_wireguard, offline_wan, wait_proxy
+from tests.bed.traffic import connection, connects, passes
+from tests.bed.wan_specs import SERVER
 from tests.device.wan.agent.reserved_load import reservation
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = needs_root_and_wireguard
 NEW, UPLOAD, DOWNLOAD, UNENCRYPTED = range(6999, 7003)
@@ -20,23 +20,23 @@ RESERVATIONS = [
 
 
 def test_proxied_connections_end_once_they_require_encryption():
-    with internet_bed() as bed, ExitStack() as stack:
-        apply(bed, "headquarters", has_proxy=True, qos_mbps=100)
-        bed.wait_proxy()
-        wait_until(lambda: carries(bed, "host", "net", SERVER), "the host reaches the Internet")
+    with offline_wan() as wan, ExitStack() as stack:
+        wan.configure("headquarters", has_proxy=True, qos_mbps=100)
+        wait_proxy()
+        wait_until(lambda: connects("host", "net", SERVER, PORT), "the host reaches the Internet")
         clients, servers = {}, {}
         for port in (UPLOAD, DOWNLOAD, UNENCRYPTED):
-            clients[port], servers[port] = stack.enter_context(connection(bed, "host", "net", SERVER, port))
-            assert passes(clients[port], servers[port])
-            assert HOST in bed.run("a", f"ss -Htn state established src {SERVER}:{port}"), "it is proxied"
+            clients[port], servers[port] = stack.enter_context(connection("host", "net", SERVER, port))
+            assert passes(clients[port], servers[port], wait_s=PATIENCE_S)
+            assert HOST in on("a-gw", f"ss -Htn state established src {SERVER}:{port}"), "it is proxied"
 
         reserved = {"reservations": RESERVATIONS}
-        apply(bed, "headquarters", has_proxy=True, qos_mbps=100, edit=lambda spec: spec | reserved)
+        wan.configure("headquarters", has_proxy=True, qos_mbps=100, edit=lambda spec: spec | reserved)
         for sender, receiver in ((clients[UPLOAD], servers[UPLOAD]), (servers[DOWNLOAD], clients[DOWNLOAD])):
             assert not passes(sender, receiver)
             with pytest.raises(ConnectionResetError):
                 sender.recv(1)
-        assert passes(clients[UNENCRYPTED], servers[UNENCRYPTED])
-        with connection(bed, "host", "net", SERVER, NEW) as (client, server):
-            assert passes(client, server)
-            assert passes(server, client)
+        assert passes(clients[UNENCRYPTED], servers[UNENCRYPTED], wait_s=PATIENCE_S)
+        with connection("host", "net", SERVER, NEW) as (client, server):
+            assert passes(client, server, wait_s=PATIENCE_S)
+            assert passes(server, client, wait_s=PATIENCE_S)

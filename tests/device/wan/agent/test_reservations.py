@@ -3,11 +3,9 @@
 import asyncio
 import contextlib
 import json
-import shutil
 import socket
 import struct
 from ipaddress import ip_address
-from unittest.mock import patch
 
 import pytest
 
@@ -15,8 +13,9 @@ from apps.wan.agent.gateway import Gateway
 from apps.wan.agent.links.replay_ring import ReplayRing
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
+from tests.bed.offline_wan import needs_root_and_wireguard, offline_wan
+from tests.bed.wan_specs import ROLE, with_most_features
 from tests.device.in_namespace import in_namespace, ip, ip_json
-from tests.device.wan.agent import two_sites
 from tests.device.wan.agent.host_firewall import run
 from tests.device.wan.agent.reserved_load import reservation
 from tests.support.systemd import running_systemd
@@ -149,23 +148,19 @@ def test_other_reservations_keep_their_queues_and_problems_are_reported(tmp_path
     with_gateway(tmp_path, body)
 
 
-@pytest.mark.skipif(not shutil.which("wg"), reason="needs wireguard-tools")
-@in_namespace
-def test_probes_pass_both_queues_of_a_wireguard_link(tmp_path):
-    def sample(context, columns):
-        if "reservation" in columns and columns.get("sent_bytes", [0])[0] and columns["link"] == ["lte"]:
-            context.state_dir.with_suffix(".sent").touch()
-        if columns.get("histogram", [[]])[0]:
-            context.state_dir.with_suffix(".answered").touch()
+@needs_root_and_wireguard
+def test_probes_pass_both_queues_of_a_wireguard_link():
+    def has_sent(agent):
+        return any(row["sent_bytes"] and row["link"] == "lte" for row in reserved(agent, "sent_bytes"))
 
-    plain, entries = two_sites._spec, {"reservations": [PINNED | {"links": ["lte"]}]}
-    with (
-        patch.object(two_sites, "_spec", lambda *given: plain(*given) | entries),
-        patch.object(two_sites.Kept, "sample", sample),
-        two_sites.two_sites(tmp_path),
-    ):
-        for name in ("a.sent", "b.sent", "a.answered"):
-            wait_until((tmp_path / name).exists, name)
+    def reserved(agent, column):
+        return [row for row in agent.rows(ROLE, column) if "reservation" in row]
+
+    entries = {"reservations": [PINNED | {"links": ["lte"]}]}
+    with offline_wan(has_nat=True) as wan:
+        wan.configure(has_proxy=True, edit=lambda spec: with_most_features(spec) | entries)
+        wait_until(lambda: all(map(has_sent, wan.agents.values())), "both gateways send probes")
+        wait_until(lambda: any(row["histogram"] for row in reserved(wan.branch, "histogram")), "they return")
 
 
 def relayed(port):

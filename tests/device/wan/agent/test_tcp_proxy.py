@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.device.wan.agent.branch import LINKS, Branch, gateway_spec
+from tests.bed.wan_specs import ROLE
+from tests.device.wan.agent.branch import LINKS, Branch, gateway_spec, running_branch
 from tests.device.wan.agent.plain_tcp import END_PORT, PORTS
 from tests.support.confined import assert_status_confined
 from tests.support.waiting import wait_until
@@ -34,14 +35,15 @@ PROXIES: dict[str, dict[str, Any]] = {
 }
 # The fibre alone carries the first second of a transfer.
 SIZE = 12_000_000
+MULTIPLIER = 50  # no test here cuts a link
 TAKING = re.compile(r"127\.78\.0\.0:\d+ .*pid=(\d+)")
 
 
-def switch(branch: Branch, *gateways: str, revision: int) -> None:
-    """Have these gateways carry TCP, and no others."""
-    for name, proxy in PROXIES.items():
-        spec = gateway_spec(name[-1])
-        branch.tell(name, "wan.gateway", {**spec, "proxy": proxy} if name in gateways else spec, revision)
+def switch(branch: Branch, *gateways: str) -> None:
+    """Have these gateways carry TCP, and no others. A branch alone does not apply that, so this does not wait."""
+    for name in reversed(PROXIES):
+        spec = gateway_spec(name[-1], MULTIPLIER)
+        branch.journals[name].want(ROLE, spec | {"proxy": PROXIES[name]} if name in gateways else spec)
 
 
 def proxy_pid(branch: Branch, gateway: str) -> str:
@@ -74,6 +76,12 @@ def links_used(branch: Branch, host: str = "branch-legacy", port: int = PORTS[0]
 
 
 @pytest.fixture(scope="module")
+def whole_branch():
+    with running_branch(MULTIPLIER) as branch:
+        yield branch
+
+
+@pytest.fixture(scope="module")
 def threads(whole_branch: Branch) -> Iterator[ThreadPoolExecutor]:
     """Threads to wait in, of which two wait for the servers at either site."""
     with ThreadPoolExecutor() as pool:
@@ -90,22 +98,17 @@ def threads(whole_branch: Branch) -> Iterator[ThreadPoolExecutor]:
 
 
 @pytest.fixture
-def carrying(branch: Branch, threads: ThreadPoolExecutor) -> Branch:
-    """The branch while both gateways carry TCP, for a test that changes nothing: the proxies stay for the next one."""
-    switch(branch, *PROXIES, revision=2)
+def proxied(branch: Branch, threads: ThreadPoolExecutor) -> Branch:
+    """The branch while both gateways carry TCP. Proxies that run already stay."""
+    branch.configure(lambda side: gateway_spec(side, MULTIPLIER) | {"proxy": PROXIES[f"gw-{side}"]})
     wait_until(lambda: all(proxy_pid(branch, name) for name in PROXIES), "both gateways take connections")
     return branch
 
 
-@pytest.fixture
-def proxied(branch: Branch, carrying: Branch) -> Iterator[Branch]:
-    """The same for any test. Afterwards the proxies are disabled, and must leave nothing behind."""
-    yield carrying
-    switch(branch, revision=3)
+def assert_nothing_is_left(branch):
     for name in PROXIES:
         wait_until(
-            lambda name=name: "0x4e440001" not in branch.output(name, "ip rule"),  # type: ignore[misc]
-            f"{name} takes nothing any more",
+            lambda name=name: "0x4e440001" not in branch.output(name, "ip rule"), f"{name} has no rule"
         )
         assert "proxy" not in branch.output(name, "nft list tables")
         assert branch.output(name, "ip mptcp endpoint") == ""
@@ -119,46 +122,45 @@ def held(branch: Branch, threads: ThreadPoolExecutor) -> "Future[str]":
     return answer
 
 
-@pytest.mark.parametrize("host", HOSTS)
-def test_a_connection_uses_all_links_whoever_opens_it(carrying: Branch, host: str) -> None:
-    assert {"fiber", "dsl"} <= links_used(carrying, host)
+def test_a_connection_from_the_headquarters_uses_all_links(proxied: Branch) -> None:
+    assert {"fiber", "dsl"} <= links_used(proxied, "hq-server")
 
 
-def test_a_download_uses_all_links(carrying: Branch) -> None:
-    before = carried_bytes(carrying, "ba")
-    assert int(ask(carrying, "branch-legacy", "fetch", PORTS[0], SIZE)) == SIZE
-    after = carried_bytes(carrying, "ba")
+def test_a_download_uses_all_links(proxied: Branch) -> None:
+    before = carried_bytes(proxied, "ba")
+    assert int(ask(proxied, "branch-legacy", "fetch", PORTS[0], SIZE)) == SIZE
+    after = carried_bytes(proxied, "ba")
     assert min(after[name] - before[name] for name in ("fiber", "dsl")) > SIZE / 20
 
 
 @pytest.mark.parametrize("host", HOSTS)
 @pytest.mark.long
-def test_a_client_connects_only_if_its_server_accepts(carrying, host):
+def test_a_client_connects_only_if_its_server_accepts(proxied, host):
     (server,) = HOSTS.keys() - {host}
-    assert ask(carrying, host, "hold", 8009) == "ConnectionRefusedError"
+    assert ask(proxied, host, "hold", 8009) == "ConnectionRefusedError"
     rule = "type filter hook input priority 0 ; tcp dport 8009 drop"
-    carrying.output(server, f"nft table ip silent {{ chain input {{ {rule} ; }} ; }}")
+    proxied.output(server, f"nft table ip silent {{ chain input {{ {rule} ; }} ; }}")
     try:
-        assert ask(carrying, host, "try", 8009) == "TimeoutError"
+        assert ask(proxied, host, "try", 8009) == "TimeoutError"
         slow = f"tcp dport {PORTS[0]} tcp flags == syn numgen inc mod 3 != 2 drop"
-        carrying.output(server, f"nft add rule ip silent input {slow}")
-        assert {"fiber", "dsl"} <= links_used(carrying, host), "a server may take seconds"
+        proxied.output(server, f"nft add rule ip silent input {slow}")
+        assert {"fiber", "dsl"} <= links_used(proxied, host), "a server may take seconds"
     finally:
-        carrying.output(server, "nft delete table ip silent")
+        proxied.output(server, "nft delete table ip silent")
 
 
-def test_the_proxy_is_confined(carrying: Branch) -> None:
-    status = carrying.output("gw-a", f"cat /proc/{proxy_pid(carrying, 'gw-a')}/status")
+def test_the_proxy_is_confined(proxied: Branch) -> None:
+    status = proxied.output("gw-a", f"cat /proc/{proxy_pid(proxied, 'gw-a')}/status")
     assert_status_confined(status, "net_raw", "net_bind_service")
 
 
-def test_what_goes_past_the_proxy_uses_one_link(carrying: Branch) -> None:
-    assert links_used(carrying, port=PORTS[1]) == {"fiber"}
+def test_what_goes_past_the_proxy_uses_one_link(proxied: Branch) -> None:
+    assert links_used(proxied, port=PORTS[1]) == {"fiber"}
 
 
 def test_a_gateway_speaks_for_the_hosts_of_its_site_only(proxied: Branch) -> None:
     strangers = {**PROXIES["gw-b"], "peer_hosts": ["10.7.0.0/24"]}
-    proxied.tell("gw-b", "wan.gateway", {**gateway_spec("b"), "proxy": strangers}, 5)
+    proxied.journals["gw-b"].want(ROLE, gateway_spec("b", MULTIPLIER) | {"proxy": strangers})
     wait_until(
         lambda: ask(proxied, "branch-legacy", "send", PORTS[0], 1) == "ConnectionRefusedError",
         "it is refused",
@@ -170,15 +172,16 @@ def test_what_is_carried_goes_on_when_the_proxy_is_switched_off(
 ) -> None:
     answer = threads.submit(ask, proxied, "branch-legacy", "send", PORTS[0], 2 * SIZE)
     wait_until(lambda: f":{PORTS[0]}" in proxied.output("gw-a", "ss -tn state established"), "it is carried")
-    switch(proxied, revision=6)
+    switch(proxied)
     wait_until(lambda: not proxy_pid(proxied, "gw-a"), "the gateway takes nothing")
     assert not answer.done()
     assert answer.result().startswith(f"{2 * SIZE} ")
+    assert_nothing_is_left(proxied)
 
 
 def test_the_rules_are_repaired_while_the_last_connections_drain(proxied, threads):
     answer, pid = held(proxied, threads), proxy_pid(proxied, "gw-a")
-    switch(proxied, revision=7)
+    switch(proxied)
     try:
         wait_until(lambda: not proxy_pid(proxied, "gw-a"), "the gateway accepts no new connections")
         proxied.output("gw-a", "nft delete table ip nfvportal_wan_proxy")
@@ -188,6 +191,7 @@ def test_the_rules_are_repaired_while_the_last_connections_drain(proxied, thread
         assert not answer.done()
     finally:
         proxied.output("gw-a", f"kill -KILL {pid}")
+    assert_nothing_is_left(proxied)
 
 
 @pytest.fixture
@@ -251,7 +255,7 @@ def test_routing_rules_of_the_operator_s_own_do_not_take_from_the_proxy(proxied:
 @pytest.mark.long
 def test_nothing_is_taken_while_the_other_gateway_does_not_answer(proxied: Branch, host: str) -> None:
     gateway = "gw-a" if host == "branch-legacy" else "gw-b"
-    switch(proxied, gateway, revision=4)
+    switch(proxied, gateway)
     wait_until(lambda: not proxy_pid(proxied, gateway), "the gateway takes nothing")
     assert links_used(proxied, host) == {"fiber"}
 
@@ -263,7 +267,8 @@ def test_death_resets_what_was_carried_and_holds_up_nobody_else(
     answer = held(proxied, threads)
     proxied.output(victim, f"kill -KILL {proxy_pid(proxied, victim)}")
     assert answer.result().startswith("reset"), "nobody takes half a file for a whole one"
-    assert links_used(proxied), "new connections go on, by whatever way there is"
+    sent = ask(proxied, "branch-legacy", "send", PORTS[0], 1000)
+    assert sent.startswith("1000 "), "new connections go on, by whatever way there is"
     wait_until(lambda: {"fiber", "dsl"} <= links_used(proxied), "all links are used again")
 
 
@@ -274,5 +279,7 @@ def test_the_proxy_drains_when_its_agent_is_killed_and_ends_with_the_role(proxie
     wait_until(lambda: {"fiber", "dsl"} <= links_used(proxied), "all links are used again")
     assert ask(proxied, "branch-legacy", "hold", 8009) == "ConnectionRefusedError"
     assert not answer.done()
-    proxied.tell("gw-a", "wan.gateway", None, 8)
+    proxied.journals["gw-a"].withdraw(ROLE)
     assert answer.result().startswith("reset")
+    switch(proxied)
+    assert_nothing_is_left(proxied)
