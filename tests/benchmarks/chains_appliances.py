@@ -10,8 +10,10 @@ import time
 from statistics import median
 
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
+from tests.bed.appliances import Machine
+from tests.bed.inline import SERVER
+from tests.bed.network import HERE, at, ip
 from tests.benchmarks.chains_bulk import (
     NARROW_MTU,
     compared_rows,
@@ -22,9 +24,7 @@ from tests.benchmarks.chains_bulk import (
     served_box,
     transfer,
 )
-from tests.device.chains.agent.appliances.bed import Machine, appliance, between
-from tests.device.chains.agent.attachment.box import SERVER
-from tests.device.in_namespace import ip
+from tests.device.chains.agent.appliances.appliance_chains import appliance, between
 
 SHARE_GOAL, ADDED_GOAL_US, SPREAD_GOAL = 0.8, 30.0, 1.8
 LIMIT, CONNECTIONS, NEW_FLOWS = "200mbit", 32, 300
@@ -47,7 +47,7 @@ def _measure(options):
         for name, (is_offloaded, mtu) in CASES.items():
             with served_box(is_router=False) as box:
                 for fabric in ("fabric0", "fabric1") if mtu else ():
-                    ip(f"link set {fabric} mtu {mtu}")
+                    ip(HERE, f"link set {fabric} mtu {mtu}")
                 instances = {"box": [Machine("one").spec]}
                 box.deploy(between(appliance()), appliances=instances, offloads_flows=is_offloaded)
                 box.wait_passes()
@@ -62,9 +62,8 @@ def _cabled():
         machine = Machine("peer")
         machine.unplug()
         for side in ("lan", "wan"):
-            move_port(f"{side}0", machine.space, side)
-            with inside_network(machine.space):
-                ip(f"link set {side} master br0")
+            move_port(f"{side}0", machine.name, side)
+            ip(machine.name, f"link set {side} master br0")
         box.wait_passes()
         yield box
 
@@ -80,10 +79,10 @@ def _rows(name, box, cabled, rounds, *, has_goals):
 
 
 def _first_packet_us(box):
-    with inside_network(box.server):
+    with at(box.server):
         receiver = socket.socket(type=socket.SOCK_DGRAM)
     times_us = []
-    with receiver, inside_network(box.client):
+    with receiver, at(box.client):
         receiver.bind((SERVER, 0))
         receiver.settimeout(5)
         for _ in range(NEW_FLOWS):
@@ -102,7 +101,7 @@ def _limited(*names):
     with served_box(is_router=False) as box:
         machines = list(map(Machine, names))
         for machine in machines:
-            with inside_network(machine.space):
+            with at(machine.name):
                 run_command(f"tc qdisc add dev wan root tbf rate {LIMIT} burst 128k latency 20ms".split())
         chain = between(appliance(spreads_connections=True))
         box.deploy(chain, appliances={"box": [one.spec for one in machines]})

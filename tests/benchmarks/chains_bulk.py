@@ -21,15 +21,16 @@ from pathlib import Path
 from statistics import median
 
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network, new_network
+from nfvportal.datapath.linux.syscalls import die_with_parent
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests import CHECKOUT
-from tests.device.chains.agent.attachment.box import CLIENT, DENIED_PORT, SERVER, running_box
+from tests.bed.inline import CLIENT, DENIED_PORT, SERVER, running_box
+from tests.bed.network import add_machines, at, machines
+from tests.bed.rack import loops_ensure
 from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC
 from tests.device.chains.agent.rack_chains import chain_of
-from tests.device.in_namespace import enter, ip
-from tests.support.rack import loops_ensure
+from tests.device.in_namespace import ip, own_bed
 from tests.support.waiting import wait_until
 from tests.unit.compatibility.history import has_release, release_extract
 
@@ -59,12 +60,17 @@ def bulk_rows(options: BenchOptions) -> list[Row]:
 
 
 def isolated(part, measure, options):
-    """Return the rows that ``measure`` makes in a network namespace of its own."""
+    """Return the rows that ``measure`` makes in a private bed."""
     if reason := probe_isolation() or (None if shutil.which("iperf3") else "iperf3 is not installed"):
         return [Row(f"{part}: not measured", None, "ratio", detail={"why": reason})]
     loops_ensure()
-    with ProcessPoolExecutor(1, multiprocessing.get_context("fork"), initializer=enter) as pool:
-        return pool.submit(measure, options).result()
+    with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as pool:
+        return pool.submit(_in_own_bed, measure, options).result()
+
+
+def _in_own_bed(measure, options):
+    with own_bed():
+        return measure(options)
 
 
 def _measure(options):
@@ -141,12 +147,13 @@ def compared_rows(name, peer_name, runs, goal):
 @contextlib.contextmanager
 def served_box(*, is_router):
     """Yield a machine whose server runs iperf3; the body runs in the machine's namespace."""
+    name = new_machine()
     with (
-        inside_network(new_network()),
+        at(name),
         tempfile.TemporaryDirectory() as directory,
-        running_box(Path(directory), is_router=is_router) as box,
+        running_box(Path(directory), is_router=is_router, prefix=f"{name}-") as box,
     ):
-        with inside_network(box.server):
+        with at(box.server):
             server = subprocess.Popen(["iperf3", "-s"], stdout=subprocess.DEVNULL, preexec_fn=die_with_parent)
             wait_until(lambda: run_command(["ss", "-Hltn"]), "iperf3 listens")
         try:
@@ -156,10 +163,16 @@ def served_box(*, is_router):
             server.wait()
 
 
-def move_port(name, namespace, new_name):
-    """Plug the cable of an interface into another namespace."""
-    command = f"ip link set {name} netns /proc/self/fd/{namespace} name {new_name} up"
-    run_command(command.split(), pass_fds=[namespace])
+def new_machine():
+    """Add a machine, and return its name."""
+    name = f"machine{len(machines())}"
+    add_machines(name)
+    return name
+
+
+def move_port(name, machine, new_name):
+    """Plug the cable of an interface into another machine."""
+    ip(f"link set {name} netns {machine} name {new_name} up")
 
 
 def _rows(name, box, kernel, rounds, share_goal):
@@ -178,7 +191,7 @@ def _rows(name, box, kernel, rounds, share_goal):
         ),
         median_row(f"{name}, CPU per Gbit/s, with iperf3", costs, "cores", kernel_cores=median(kernel_costs)),
         Row(f"{name}, added latency", latency_us(box) - latency_us(kernel), "us"),
-        Row(f"{name}, memory (PSS)", _memory_kb(box.agent.pid) / 1000, "MB"),
+        Row(f"{name}, memory (PSS)", _memory_kb(box.agent.process.pid) / 1000, "MB"),
     ]
 
 
@@ -190,7 +203,7 @@ def transfer(box, *flags):
     """Return the Gbit/s of one stream, and the machine's busy cores per Gbit/s."""
     time.sleep(0.2)  # the server listens again after each test
     began_s = busy_s()
-    with inside_network(box.client):
+    with at(box.client):
         printed = subprocess.check_output(["iperf3", "-c", SERVER, "-t", "2", "-J", *flags], timeout=30)
     received = json.loads(printed)["end"]["sum_received"]
     return received["bits_per_second"] / 1e9, (busy_s() - began_s) / (received["bytes"] * 8 / 1e9)
@@ -204,9 +217,9 @@ def busy_s():
 
 def latency_us(box):
     """Return the median one-way latency of a UDP flow of about 1,000 packets/s."""
-    with inside_network(box.client):
+    with at(box.client):
         sender = socket.socket(type=socket.SOCK_DGRAM)
-    with inside_network(box.server):
+    with at(box.server):
         receiver = socket.socket(type=socket.SOCK_DGRAM)
     with sender, receiver:
         receiver.bind((SERVER, 0))

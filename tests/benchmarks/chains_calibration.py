@@ -7,7 +7,8 @@ from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import whole_portal
-from tests.support.rack import SERVERS, loops_ensure
+from tests.bed.rack import loops_ensure
+from tests.support.chain_specs import SERVERS
 
 OFF_GOAL_PERCENT = 25.0
 # Longer than drift needs to be noticed.

@@ -30,8 +30,8 @@ from tests.bed.agents import FROM_ARCHIVE, Bed, new_bed
 from tests.bed.internet import HOSTS, WEB, company
 from tests.bed.network import inside, ip, pids_of
 from tests.bed.processes import run
+from tests.bed.rack import loops_ensure
 from tests.benchmarks.process_memory import Usage, descendants, usage_of
-from tests.support.rack import loops_ensure
 from tests.support.split_marker import PARAMS
 from tests.support.waiting import wait_until
 from tests.system.internet.features import DENIED, GATEWAY, SLICE, SLICE_HOST

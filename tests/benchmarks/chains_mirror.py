@@ -24,8 +24,9 @@ from apps.chains.agent.switch.openflow import OpenFlow
 from nfvportal.datapath.plane.packet_socket import PacketSocket
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
-from tests.device.chains.agent.switch_bed import GROUP, frame_to, make_bridge, sh
-from tests.device.in_namespace import enter
+from tests.bed.bridge import GROUP, frame_to, make_bridge
+from tests.bed.network import HERE, on
+from tests.device.in_namespace import own_bed
 from tests.support.open_vswitch import open_vswitch, why_not
 
 PORTS = tuple(f"p{number}" for number in range(1, 7))
@@ -96,8 +97,12 @@ def rows_of(figures: Figures, probed: Mapping[str, str], frames: int, options: B
 
 
 def measure(frames: int, rounds: int) -> None:
-    """Measure in a new namespace; print one line of JSON."""
-    enter()
+    """Measure in a private bed; print one line of JSON."""
+    with own_bed():
+        _measure(frames, rounds)
+
+
+def _measure(frames: int, rounds: int) -> None:
     make_bridge(PORTS)
     _, probed = asyncio.run(choose_driver())
     names = [BridgeMdb.name] if probed[BridgeMdb.name] == "ok" else []
@@ -154,7 +159,7 @@ def _send_us(end: PacketSocket, targets: Sequence[bytes], frames: int) -> float:
 
 
 def _delivered(ports: Sequence[str]) -> dict[str, int]:
-    rows = json.loads(sh("ip -json -statistics link show"))
+    rows = json.loads(on(HERE, "ip -json -statistics link show"))
     counts = {row["ifname"]: row["stats64"]["rx"]["packets"] for row in rows}
     return {port: counts[port.replace("p", "e")] for port in ports}
 
@@ -163,7 +168,7 @@ def _open_vswitch_figures(end: PacketSocket, frames: int, rounds: int) -> Figure
     """Return the switch's processor time of one more copy, in us; nothing without Open vSwitch."""
     if why_not():
         return {}
-    sh("ip link del br0")
+    on(HERE, "ip link del br0")
     found: list[float] = []
     with tempfile.TemporaryDirectory(prefix="nfvovs-") as name, open_vswitch(Path(name), PORTS) as switch:
         driver = OpenFlow(switch.connection)

@@ -15,8 +15,9 @@ from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.portal import WholePortal, whole_portal
+from tests.bed.rack import loops_ensure, nf_pids
 from tests.benchmarks.chains_speed import CHAIN_ENDS, FLOOD, FLOWS, capture_of
-from tests.support.rack import SERVERS, loops_ensure, nf_pids
+from tests.support.chain_specs import SERVERS
 
 RATE_PPS, STEP_S = 150_000, 12
 # The sink's interface also receives ARP and neighbour discovery, which would hide lost frames.

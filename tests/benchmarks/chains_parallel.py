@@ -25,8 +25,8 @@ from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.benchmarks.chains_bulk import SIGNATURES, isolated, median_row
 from tests.benchmarks.chains_programs import cabled, wait_for_form, wire_box
 from tests.benchmarks.web_traffic import REQUEST_BYTES, request_latency_us, web_rules
+from tests.support.chain_specs import SERVERS
 from tests.support.foreign import missing_tool
-from tests.support.rack import SERVERS
 
 PAPER_SAVING_PERCENT = 37.7
 RULE_COUNT = 10_000
@@ -158,7 +158,7 @@ def _latencies_us(chain: Chain, rounds: int, peer) -> list[list[float]]:
             for is_pinned in (False, True) if peer else ():
                 _pin(peer.programs, is_pinned)
                 found[2 + is_pinned].append(request_latency_us(peer, CONNECTIONS, seed=number))
-        assert not box.events("chains.nf_restarted")
+        assert not box.agent.events("chains.nf_restarted")
     return found
 
 

@@ -17,9 +17,10 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
+from tests.bed.rack import Rack, rack
+from tests.support.chain_specs import SERVERS, Run
 from tests.support.proof import pass_through_window, times_now, truth_of
 from tests.support.proof_cases import SIGNATURES, VPN, proof_frames
-from tests.support.rack import SERVERS, Rack, Run, rack
 
 ONE = SERVERS[0]
 WAIT_US = 1000
@@ -76,9 +77,10 @@ def frames_of(count: int, seed: int) -> list[bytes]:
 def p50_us(running: Rack, root: Node, chain: Chain, epoch: int, seed: int) -> float:
     """Return the median over seconds of the classifier's median latency, at a low rate."""
     running.install([Run(chain, root, epoch=epoch, timeout_us=PATIENT_US, is_checked=False)])
-    known = len(running.journal("dc-classifier"))
+    classifier = running.agents["dc-classifier"]
+    known = len(classifier.batches("chains.classifier"))
     running.pass_through(frames_of(int(WAIT_RATE_PPS * 4), seed), WAIT_RATE_PPS)
-    samples = [line["samples"] for line in running.journal("dc-classifier")[known:] if "samples" in line]
+    samples = classifier.batches("chains.classifier")[known:]
     found = [
         value
         for sample in samples

@@ -19,9 +19,11 @@ from unittest.mock import patch
 from apps.chains.agent.hosts.programs.launch import launch, write_files
 from apps.chains.engine.programs.library import shipped_manifests
 from apps.chains.engine.programs.manifest import EVENTS_FILE, Argument
-from nfvportal.datapath.linux.syscalls import inside_network, new_network, offloads_off, offloads_on
+from nfvportal.datapath.linux.syscalls import offloads_off, offloads_on
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
-from tests.benchmarks.chains_bulk import compared_rows, isolated, move_port, served_box, transfer
+from tests.bed.inline import ROLE
+from tests.bed.network import at
+from tests.benchmarks.chains_bulk import compared_rows, isolated, move_port, new_machine, served_box, transfer
 from tests.benchmarks.download_mix import RULES, Downloads
 from tests.device.chains.agent.programs.program_chain import program_chain
 from tests.device.in_namespace import ip
@@ -72,7 +74,7 @@ def wire_box(*, has_gro=False):
     """Yield a machine whose hosts send packets as they are on a wire: Suricata alone cannot forward longer ones."""
     with served_box(is_router=False) as box:
         for host, name in ((box.client, "lan0"), (box.server, "wan0")):
-            with inside_network(host):
+            with at(host):
                 offloads_off("eth0")
             if has_gro:
                 offloads_on(name, ["gro"])
@@ -89,7 +91,7 @@ def cabled(programs, *settings):
     # Unless it is an IPS, Suricata would take the two directions for unrelated flows, and inspect neither.
     settings = (*settings, "livedev.use-for-tracking=no")
     with wire_box() as box, contextlib.ExitStack() as resources:
-        spaces, box.programs = [new_network() for _ in programs], []
+        spaces, box.programs = [new_machine() for _ in programs], []
         move_port("lan0", spaces[0], "in")
         move_port("wan0", spaces[-1], "out")
         for one, following in pairwise(spaces):
@@ -112,10 +114,10 @@ def cabled(programs, *settings):
                 *(Argument(word) for setting in settings for word in ("--set", setting)),
             ]
             write_files(manifest, params, directory)
-            with inside_network(space):
+            with at(space):
                 box.programs.append(resources.enter_context(launch(manifest, command, params, directory)))
             resources.callback(box.programs[-1].kill)
-        box.program_log = lambda: directory / EVENTS_FILE
+        box.events_file = directory / EVENTS_FILE
         box.wait_passes()
         yield box
 
@@ -126,7 +128,7 @@ def _alone(params, *settings):
 
 def wait_for_form(box):
     """Wait until a chain that the kernel can steer has taken that path."""
-    count = sum(bool(path["steered"]) for path in box.stored_spec()["paths"])
+    count = sum(bool(path["steered"]) for path in box.agent.desired[ROLE]["spec"]["paths"])
     wait_until(lambda: sum(map(bool, box.column("kernel_stages"))) == count, "it has its form")
 
 
@@ -137,7 +139,7 @@ def _chained(chain, *, has_gro=False):
         wait_for_form(box)
         box.wait_passes()
         yield box
-        assert not box.events("chains.nf_restarted")
+        assert not box.agent.events("chains.nf_restarted")
 
 
 def _throughput_rows(count, rounds):
@@ -183,7 +185,8 @@ def _mix_rows(rounds):
 def _alerts(box):
     """Return for each rule how many flows have matched it."""
     time.sleep(0.5)  # the log is written after the verdict
-    events = map(json.loads, box.program_log().read_text().splitlines())
+    path = getattr(box, "events_file", None) or next(box.agent.folder.glob(f"**/{EVENTS_FILE}"))
+    events = map(json.loads, path.read_text().splitlines())
     matches = {(one["alert"]["signature_id"], one["flow_id"]) for one in events if "alert" in one}
     return Counter(sid for sid, _ in matches)
 

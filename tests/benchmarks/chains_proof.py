@@ -12,9 +12,9 @@ from dataclasses import replace
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.server.bench.rows import BenchOptions, Row
+from tests.bed.rack import rack
 from tests.support.proof import Proof, Truth, prove, times_now, truth_of
 from tests.support.proof_cases import CASES, cases_here, proof_frames
-from tests.support.rack import rack
 
 PACKETS, QUICK_PACKETS = 100_000, 3_000
 KILL_ROUNDS = 6

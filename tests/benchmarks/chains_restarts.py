@@ -5,11 +5,11 @@ import socket
 import time
 from itertools import pairwise
 
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.server.bench.rows import BenchOptions, Row
+from tests.bed.inline import SERVER
+from tests.bed.network import at
 from tests.bed.traffic import repeating
 from tests.benchmarks.chains_bulk import isolated, median_row, served_box
-from tests.device.chains.agent.attachment.box import SERVER
 from tests.device.chains.agent.attachment.restarting import guarded_chain, restart
 from tests.support.foreign import missing_tool
 
@@ -38,7 +38,7 @@ def _measure(options):
 def _longest_gap_s(box):
     ends, arrivals_s = [], []
     for host in (box.client, box.server):
-        with inside_network(host):
+        with at(host):
             ends.append(socket.socket(type=socket.SOCK_DGRAM))
     with ends[0] as sender, ends[1] as receiver:
         receiver.bind(("", 7000))

@@ -26,10 +26,11 @@ from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from nfvportal.server.bench.steal import StealMeter
+from tests.bed.rack import Rack, rack
 from tests.benchmarks.chains_plane import chain_of, frames_of, row_of
+from tests.support.chain_specs import SERVERS, Run, server_spec
 from tests.support.foreign import missing_tool
 from tests.support.proof_cases import FOREIGN, NORTH_SOUTH, Case
-from tests.support.rack import SERVERS, Rack, Run, rack
 
 SHARE_GOAL = 0.7
 FOREIGN_GOAL_PPS = 100_000.0
@@ -111,7 +112,7 @@ def mixed_rows(options: BenchOptions) -> list[Row]:
             ]
         time.sleep(3)  # what is under way comes out or is given up
         running.install([_run(NORTH_SOUTH)])  # the answer holds the counters
-        state = running.events("dc-classifier", "chains.classifier.state")[-1]
+        state = running.agents["dc-classifier"].state("chains.classifier")
         (flow,) = state["flows"].values()
         fates = {fate: flow.get(fate, 0) for fate in ("dropped", "lost", "timed_out")}
         fates |= {"arrived": _arrived(running) - before, "lost_at_the_ends": state["lost"]}
@@ -123,10 +124,10 @@ def _footprint_rows(running: Rack) -> list[Row]:
     """Return what a server that ran nothing takes for ten functions: time to start, and memory after traffic."""
     nfs = [nf for slug in list(TRIED)[:10] for nf in chain_of([slug], **TRIED[slug]).nfs]
     run, server = Run(Chain("ten", tuple(nfs), 1000.0), row_of(10), timeout_us=1_000_000), SERVERS[0]
-    running.withdraw(server, "chains.server")
+    running.agents[server].withdraw("chains.server")
     find = ["pgrep", "-f", f"apps.chains.agent.forwarder server {server}"]
     began_s = time.monotonic()
-    running.want(server, "chains.server", running.server_spec(server, [run]))
+    running.apply(server, "chains.server", server_spec(server, [run]))
     took_s = time.monotonic() - began_s
     running.install([run])
     running.pass_through(frames_of(5000, 1), 2000)
@@ -223,7 +224,7 @@ def _latency_us(running: Rack, mac: str, address: str) -> float:
 
 def _kernel(running: Rack, measures: Sequence[Measure]) -> list[float]:
     """Measure while the kernel of the classifier's node forwards; its agent has nothing to do meanwhile."""
-    running.withdraw("dc-classifier", "chains.classifier")
+    running.agents["dc-classifier"].withdraw("chains.classifier")
     _exec(running, "dc-classifier", "sh", "-c", ROUTE)
     mac = str(_link(running, "dc-classifier", "ingress")["address"])
     try:

@@ -23,8 +23,9 @@ from apps.chains.engine.planning.traffic_split import Refused, assign_buckets, t
 from nfvportal.datapath.linux.syscalls import wait_precisely
 from nfvportal.datapath.plane.packet_socket import PacketSocket
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
+from tests.bed.rack import Rack, rack
 from tests.benchmarks.chains_plane import chain_of
-from tests.support.rack import SERVERS, Rack, Run, rack
+from tests.support.chain_specs import SERVERS, Run
 from tests.support.waiting import wait_until
 from tests.unit.chains.engine.baselines import proportional_split
 

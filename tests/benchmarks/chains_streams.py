@@ -5,11 +5,11 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.lab.traffic.split_message import connect
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
+from tests.bed.network import at
 from tests.benchmarks.chains_bulk import isolated, median_row, served_box, transfer
-from tests.device.chains.agent.streams.bed import chain_with, hosts_of
+from tests.device.chains.agent.streams.inspecting import chain_with, hosts_of
 from tests.support.foreign import missing_tool
 
 DURATION_S = 2
@@ -38,7 +38,7 @@ def _measure(options):
 
 
 def _multipath_gbps(hosts):
-    with inside_network(hosts.client):
+    with at(hosts.client):
         client = connect(*hosts.listener.getsockname(), hosts.sources[0])
     with client, hosts.listener.accept()[0] as server, ThreadPoolExecutor() as pool:
         server.settimeout(30)

@@ -11,9 +11,10 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from nfvportal.datapath.linux.syscalls import die_with_parent, inside_network
+from nfvportal.datapath.linux.syscalls import die_with_parent
+from tests.bed.inline import SERVER
+from tests.bed.network import at
 from tests.benchmarks.chains_bulk import busy_s
-from tests.device.chains.agent.attachment.box import SERVER
 from tests.unit.chains.agent.programs.traffic import tls_flights
 
 CLIENTS, TLS_BYTES, HTTP_BYTES, HTTP_PER_TLS = 8, 20_000_000, 100_000, 50
@@ -36,7 +37,7 @@ class Downloads:
 
     @contextlib.contextmanager
     def served(self, box):
-        with inside_network(box.server):
+        with at(box.server):
             listeners = [socket.create_server(("", port)) for port in (443, 80)]
         server = multiprocessing.get_context("fork").Process(target=self._serve, args=(listeners,))
         server.start()
@@ -75,7 +76,7 @@ class Downloads:
         return gigabits / (time.monotonic() - began_s), (busy_s() - began_busy_s) / gigabits
 
     def _cycle(self, box):
-        with inside_network(box.client):
+        with at(box.client):
             with socket.create_connection((SERVER, 443), 30) as connection:
                 self._shake_hands(connection, is_server=False)
                 _receive(connection, TLS_BYTES)

@@ -7,8 +7,8 @@ import time
 from pydoc_data.topics import topics
 from statistics import median
 
-from nfvportal.datapath.linux.syscalls import inside_network
-from tests.device.chains.agent.attachment.box import SERVER, Box
+from tests.bed.inline import SERVER, Box
+from tests.bed.network import at
 
 REQUEST_BYTES = 1400
 REQUESTS_PER_CONNECTION = 20
@@ -41,11 +41,11 @@ def web_rules(count: int, seed: int) -> str:
 def request_latency_us(box: Box, connections: int, seed: int) -> float:
     """Return the median one-way latency of requests. Each is sent 1 ms after the previous response."""
     draw, times_us = random.Random(seed), []
-    with inside_network(box.server):
+    with at(box.server):
         listener = socket.create_server((SERVER, 80))
     with listener:
         for _ in range(connections):
-            with inside_network(box.client):
+            with at(box.client):
                 client = socket.create_connection((SERVER, 80), timeout=5)
             with client, listener.accept()[0] as server:
                 server.settimeout(5)

@@ -24,8 +24,9 @@ from apps.chains.engine.nfs.network_function import state_digest
 from apps.chains.engine.packets.capture_file import read_pcap, write_pcap
 from apps.chains.engine.packets.packet import parse
 from apps.chains.formats.device_spec import Stepped
+from tests.bed.rack import Rack, nf_pids
+from tests.support.chain_specs import SERVERS, Run, classifier_spec, server_spec
 from tests.support.foreign import make_twin
-from tests.support.rack import SERVERS, Rack, Run, nf_pids
 from tests.support.rack_window import came, came_map
 from tests.support.waiting import wait_until
 from tests.unit.chains.engine.valid_root import is_valid_root
@@ -124,7 +125,7 @@ def prove(
     found, told, kills = pass_through_window(rack, truth.frames, truth.due, kill_rounds)
     digests = _digests(rack, run, nonce=f"state of {path}")
     _install(rack, run, stepped)  # tells the counters of this moment
-    counters = rack.events("dc-classifier", "chains.classifier.state")[-1]
+    counters = rack.agents["dc-classifier"].state("chains.classifier")
     flow = counters["flows"][str(path)]
     problems = [*_differences(truth, found), *_unexplained(rack, truth, flow, counters, told)]
     wanted = dict(zip((f"{chain.name}/{nf.name}" for nf in chain.nfs), truth.digests, strict=True))
@@ -154,9 +155,9 @@ def prove(
 
 def _install(rack: Rack, run: Run, stepped: dict[str, int]) -> None:
     for server in SERVERS:
-        rack.want(server, "chains.server", rack.server_spec(server, [run]))
-    spec = {**rack.classifier_spec([run]), "stepped": stepped}
-    rack.want("dc-classifier", "chains.classifier", spec)
+        rack.apply(server, "chains.server", server_spec(server, [run]))
+    spec = {**classifier_spec([run]), "stepped": stepped}
+    rack.apply("dc-classifier", "chains.classifier", spec)
 
 
 def pass_through_window(
@@ -225,7 +226,7 @@ def kill_workers(rack: Rack, server: str) -> int:
 
 
 def _restarts(rack: Rack) -> int:
-    return sum(len(rack.events(server, "chains.nf_restarted")) for server in SERVERS)
+    return sum(len(rack.agents[server].events("chains.nf_restarted")) for server in SERVERS)
 
 
 def _digests(rack: Rack, run: Run, nonce: str) -> dict[str, str]:
@@ -233,14 +234,14 @@ def _digests(rack: Rack, run: Run, nonce: str) -> dict[str, str]:
     wanted: set[str] = set()
     for server in SERVERS:
         wanted |= run.nfs_on(server).keys()
-        spec = {**rack.server_spec(server, [run]), "state": {"nonce": nonce}}
-        rack.want(server, "chains.server", spec)
+        spec = {**server_spec(server, [run]), "state": {"nonce": nonce}}
+        rack.apply(server, "chains.server", spec)
 
     def answers() -> dict[str, str]:
         return {
             event["instance"]: event["digest"]
             for server in SERVERS
-            for event in rack.events(server, "chains.nf_state")
+            for event in rack.agents[server].events("chains.nf_state")
             if event["nonce"] == nonce
         }
 
@@ -281,7 +282,7 @@ def _unexplained(
     losses["classifier overflow"] = counters["overflow"]
     losses["in flight"] = flow["in_flight"]
     for server in SERVERS:
-        state = rack.events(server, "chains.server.state")[-1]
+        state = rack.agents[server].state("chains.server")
         losses |= {f"{server} {name}": count for name, count in state["counters"].items()}
         losses[f"{server} not sent"] = state["fabric_dropped"]
         losses |= {

@@ -9,8 +9,8 @@ from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
+from tests.support.chain_specs import SERVERS
 from tests.support.foreign import ADDRESS_RULES, missing_tool
-from tests.support.rack import SERVERS
 
 ONE, TWO, THREE = SERVERS
 RATE_PPS = 3000.0

@@ -11,8 +11,8 @@ from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.hybrid import Node
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.formats.device_spec import NfSpec, parse_server_spec
+from tests.support.chain_specs import MACS, SERVERS, Run
 from tests.support.fake_ring import FakeRing
-from tests.support.rack import MACS, SERVERS, Run
 from tests.support.waiting import wait_until
 
 ONE, TWO, THREE = SERVERS

@@ -7,8 +7,8 @@ import struct
 
 import pytest
 
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.lab.traffic.split_message import GREETING, connect, endpoints_set, multipath_socket, steer
+from tests.bed.network import at
 from tests.support.foreign import missing_tool
 from tests.support.subflows import CAPTURES, MARKER
 from tests.support.waiting import wait_until
@@ -28,8 +28,8 @@ class Transfer:
     """One connection with two subflows."""
 
     def __init__(self, hosts, greeting=GREETING):
-        self._client_network, self.received = hosts.client, b""
-        with inside_network(hosts.client):
+        self._client_machine, self.received = hosts.client, b""
+        with at(hosts.client):
             steer(0)
             self.client = connect(*hosts.listener.getsockname()[:2], hosts.sources[0], greeting)
         self.server = hosts.listener.accept()[0]
@@ -57,7 +57,7 @@ class Transfer:
     def send(self, subflow, data):
         """Send on one subflow, once all earlier data has arrived."""
         self.wait_complete()
-        with inside_network(self._client_network):
+        with at(self._client_machine):
             steer(subflow)
         self._other = (1 - subflow, self.bytes_sent[1 - subflow])
         self.client.sendall(data)
@@ -84,14 +84,14 @@ class Transfer:
 
 
 class Hosts(contextlib.ExitStack):
-    """A client with two source addresses and a server, by their network namespaces."""
+    """A client with two source addresses and a server, by the names of their machines."""
 
     def __init__(self, client, server, sources, address, rng):
         super().__init__()
         self.client, self.sources, self.rng = client, sources, rng
-        with inside_network(client):
+        with at(client):
             endpoints_set(sources)
-        with inside_network(server):
+        with at(server):
             self.listener = self.enter_context(multipath_socket(address))
         self.listener.bind((address, 0))
         self.listener.listen()

@@ -1,11 +1,10 @@
 """An MPTCP-aware Suricata on an enrolled machine, with the portal and cut off from it."""
 
-import os
 import random
 
 from tests.bed.boxes import cable_box, enrol_box
 from tests.bed.faults import without_management
-from tests.bed.network import MACHINES, on
+from tests.bed.network import on
 from tests.support.examples import repetitions
 from tests.support.split_marker import PARAMS, Hosts, needs_suricata
 
@@ -27,10 +26,8 @@ def test_split_markers_are_blocked_with_and_without_the_portal(bed, operator):
     operator.post("chains/chains/", {"name": "ips", "attachment": NAME, "rate_pps": 500, "nfs": [nf]})
     operator.apply("ips")
 
-    networks = [os.open(MACHINES / f"{NAME}-{host}", os.O_RDONLY) for host in ("client", "web")]
-    with Hosts(*networks, ("10.1.0.10", "10.1.0.11"), "10.1.0.20", random.Random(1)) as hosts:
-        for network in networks:
-            hosts.callback(os.close, network)
+    sources = ("10.1.0.10", "10.1.0.11")
+    with Hosts(f"{NAME}-client", f"{NAME}-web", sources, "10.1.0.20", random.Random(1)) as hosts:
         hosts.check_blocking(COUNT)
         with without_management(NAME):
             hosts.check_blocking(COUNT)

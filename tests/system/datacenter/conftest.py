@@ -5,7 +5,7 @@ import pytest
 from tests.bed.pages import add_users
 from tests.bed.pages import browser as browser
 from tests.bed.portal import whole_portal
-from tests.support.rack import loops_ensure
+from tests.bed.rack import loops_ensure
 
 
 @pytest.fixture(scope="package")

@@ -15,7 +15,7 @@ import pytest
 from nfvportal.lab.client import LabClient
 from tests.bed.client import Operator
 from tests.bed.portal import WholePortal
-from tests.support.rack import nf_pids
+from tests.bed.rack import nf_pids
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.long

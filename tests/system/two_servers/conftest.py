@@ -9,7 +9,7 @@ from nfvportal.datapath.plane.jit.builds import is_ready
 from tests.bed.network import add_management, private_namespaces
 from tests.bed.portal import portal_folder
 from tests.bed.processes import Processes
-from tests.support.rack import loops_ensure
+from tests.bed.rack import loops_ensure
 from tests.support.receivers import Listener
 from tests.support.waiting import wait_until
 from tests.system.two_servers.servers import TwoServers

@@ -4,11 +4,11 @@ from collections.abc import Sequence
 
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance
-from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
+from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.proof.differential import run_sequential
-from tests.support.rack import SERVERS
+from tests.support.chain_specs import SERVERS
 
 ONE, TWO, THREE = SERVERS
 PATIENT_US = 10_000_000
@@ -40,11 +40,6 @@ def expected(chain: Chain, frames: Sequence[bytes]) -> list[bytes]:
     nfs = [make_nf(nf.type, nf.params) for nf in chain.nfs]
     outcome = run_sequential(nfs, list(enumerate(frames)))
     return [data for _, data in outcome.outputs if data is not None]
-
-
-def in_sequence(chain: Chain, server: str) -> Node:
-    """Return the chain as it was drawn, on one server."""
-    return Series(tuple(Nf(index, server) for index in range(len(chain.nfs))))
 
 
 NORTH_SOUTH = chain_of(

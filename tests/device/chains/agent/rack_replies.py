@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.support.rack import Rack
+from tests.bed.rack import Rack
 from tests.support.waiting import wait_until
 
 GENERATOR, SINK, PUBLIC = "10.9.0.10", "10.9.0.20", "203.0.113.5"

@@ -16,9 +16,10 @@ from apps.chains.engine.plane.shim import HEADER_BYTES
 from nfvportal.datapath.plane.frame_ring import PACKET_MAX
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from tests.device.chains.agent.rack_chains import ONE, chain_of, in_sequence
+from tests.bed.rack import Rack, rack
+from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.device.chains.agent.rack_replies import PING, transfer
-from tests.support.rack import Rack, Run, rack
+from tests.support.chain_specs import Run, classifier_spec, in_sequence, server_spec
 from tests.support.waiting import wait_until
 
 TOPOLOGY = Path(__file__).parents[3] / "support" / "segment.yml"
@@ -57,8 +58,8 @@ def install(lab: Rack, *chains: Chain, root: Node | None = None) -> None:
             path["path"], [{"type": nf.type, "params": nf.params} for nf in run.chain.nfs]
         )
     ]
-    lab.want(ONE, "chains.server", lab.server_spec(ONE, runs))
-    lab.want("dc-classifier", "chains.classifier", {**lab.classifier_spec(runs), "addresses": addresses})
+    lab.apply(ONE, "chains.server", server_spec(ONE, runs))
+    lab.apply("dc-classifier", "chains.classifier", {**classifier_spec(runs), "addresses": addresses})
 
 
 @pytest.fixture(autouse=True)

@@ -17,8 +17,9 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from apps.chains.engine.proof.differential import run_sequential
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from tests.bed.rack import NO_MORE_S, Rack, rack
+from tests.support.chain_specs import SERVERS, Run, server_spec
 from tests.support.foreign import missing_tool
-from tests.support.rack import SERVERS, Rack, Run, rack
 from tests.support.waiting import wait_until
 from tests.unit.chains.engine.valid_root import is_valid_root
 
@@ -95,8 +96,8 @@ HYBRID = Series((Parallel((Nf(0, ONE), Nf(1, TWO)), (Copy.SHARED, Copy.FULL), ON
 def figures(lab: Rack, run: Run) -> dict[str, Any]:
     """Return what the server of the firewall tells of it now."""
     # Being given what it has already, a device tells its state.
-    lab.want(TWO, "chains.server", lab.server_spec(TWO, [run]))
-    told: dict[str, Any] = lab.events(TWO, "chains.server.state")[-1]["nfs"]["foreign/firewall"]
+    lab.apply(TWO, "chains.server", server_spec(TWO, [run]))
+    told: dict[str, Any] = lab.agents[TWO].state("chains.server")["nfs"]["foreign/firewall"]
     return told
 
 
@@ -149,7 +150,7 @@ def test_killed_proxies_change_no_byte_and_lose_none(lab: Rack) -> None:
         return now.get("restarts", 0) == kills and "entered" in now and "drops_known_by" in now
 
     wanted = list(expected(frames).values())
-    with lab.sending(frames, RATE_PPS, due=len(wanted)) as answer:
+    with lab.sending(frames, RATE_PPS, idle_s=NO_MORE_S, due=len(wanted)) as answer:
         for _ in range(3):
             wait_until(is_working, "the proxy works")
             pid = str(figures(lab, run)["pid"])
@@ -164,7 +165,9 @@ def test_killed_proxies_change_no_byte_and_lose_none(lab: Rack) -> None:
     assert answer["frames"] == wanted
     assert not {"unmatched", "overtaken", "timed_out", "refused", "crossing", "overflow", "lost"} & now.keys()
     told = [
-        event for event in lab.events(TWO, "chains.nf_restarted") if event["instance"] == "foreign/firewall"
+        event
+        for event in lab.agents[TWO].events("chains.nf_restarted")
+        if event["instance"] == "foreign/firewall"
     ]
     assert [event["lost"] for event in told] == [0] * kills
     lab.install([])
@@ -190,8 +193,8 @@ def test_ngrep_beside_a_firewall_sees_what_passes_its_way(lab: Rack) -> None:
     wanted = sum(b"attack" in frame for frame in frames)
 
     def told() -> int:
-        lab.want(ONE, "chains.server", lab.server_spec(ONE, [run]))
-        count: int = lab.events(ONE, "chains.server.state")[-1]["nfs"]["searching/search"].get("found", 0)
+        lab.apply(ONE, "chains.server", server_spec(ONE, [run]))
+        count: int = lab.agents[ONE].state("chains.server")["nfs"]["searching/search"].get("found", 0)
         return count
 
     wait_until(

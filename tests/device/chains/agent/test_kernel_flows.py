@@ -14,11 +14,12 @@ from apps.chains.agent.classifier.offload.kernel import KernelFlows, key_of
 from apps.chains.agent.classifier.offload.segmenter import ring_takes_offloaded_udp
 from nfvportal.datapath.linux import bpf_code
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import inside_network, new_network, open_network
 from nfvportal.datapath.plane.frame_ring import SLOT_BYTES, TO_US, RingSocket
+from tests.bed.inline import socket_to
+from tests.bed.network import HERE, add_machines, at, wire
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.old_kernel import UDP_SEGMENT
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")
 PORT, SEGMENT_BYTES = 7000, 1200
@@ -32,13 +33,13 @@ class Bed:
 
     def __init__(self, family: int) -> None:
         self._family = family
-        self._hosts = {1: new_network(), 2: new_network(), 3: open_network()}
+        self._hosts = {1: "client", 2: "server", 3: HERE}
+        add_machines("client", "server")
         os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})  # a veth keeps the order of one CPU only
         for name, number in HOSTS.items():
             host = self._hosts[number]
-            add = f"ip link add {name} up type veth peer eth0 netns /proc/self/fd/{host}"
-            run_command(add.split(), pass_fds=[host])
-            with inside_network(host):
+            wire(HERE, name, host, "eth0")
+            with at(host):
                 self._configure("eth0", number)
         self._configure("lan0", 3)
         wait_until(lambda: "state UP" in ip("link show wan0"), "wan0 carries frames")
@@ -59,17 +60,15 @@ class Bed:
         wait_until(lambda: "state UP" in ip(f"link show {name}"), f"{name} carries frames")
 
     def socket_of(self, number: int, port: int = PORT) -> socket.socket:
-        with inside_network(self._hosts[number]):
-            made = socket.socket(self._family, socket.SOCK_DGRAM)
+        made = socket_to(self._hosts[number], ADDRESSES[self._family][0])
         made.bind(("", port))
-        made.settimeout(PATIENCE_S)
         return made
 
     def send(self, size_bytes: int, to: int = 2) -> list[bytes]:
         """Send with ``UDP_SEGMENT``; return the datagrams."""
         data, option = os.urandom(size_bytes), (socket.SOL_UDP, UDP_SEGMENT, struct.pack("=H", SEGMENT_BYTES))
         self._client.sendmsg([data], [option], 0, (ADDRESSES[self._family][0].format(to), PORT))
-        return [data[at : at + SEGMENT_BYTES] for at in range(0, size_bytes, SEGMENT_BYTES)]
+        return [data[start : start + SEGMENT_BYTES] for start in range(0, size_bytes, SEGMENT_BYTES)]
 
     def frames(self, last: bytes) -> list[bytes]:
         """Return the client's frames in the ring of ``lan0``, up to the one that ends with this payload."""

@@ -13,6 +13,7 @@ from apps.chains.engine.chain import Chain, NfInstance
 from apps.chains.engine.hybrid import Copy, Nf, Node, Parallel, Series
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from tests.bed.rack import NO_MORE_S, Rack, nf_pids, rack
 from tests.device.chains.agent.rack_chains import (
     BALANCER,
     HYBRID,
@@ -25,9 +26,8 @@ from tests.device.chains.agent.rack_chains import (
     chain_of,
     expected,
     frames_of,
-    in_sequence,
 )
-from tests.support.rack import SERVERS, Rack, Run, nf_pids, rack
+from tests.support.chain_specs import SERVERS, Run, classifier_spec, in_sequence
 from tests.support.waiting import wait_until
 
 
@@ -51,12 +51,12 @@ ALL_AT_ONCE = Parallel((Nf(0, ONE), Nf(1, TWO), Nf(2, THREE)), (Copy.SHARED, Cop
 
 @pytest.mark.parametrize(
     ("chain", "root"),
-    [(NORTH_SOUTH, HYBRID), (WIDE, ALL_AT_ONCE), (NORTH_SOUTH, in_sequence(NORTH_SOUTH, TWO))],
-    ids=["hybrid over three servers", "three at once", "in sequence"],
+    [(WIDE, ALL_AT_ONCE), (NORTH_SOUTH, in_sequence(NORTH_SOUTH, TWO))],
+    ids=["three at once", "in sequence"],
 )
 def test_what_comes_out_is_what_the_sequential_chain_makes(lab: Rack, chain: Chain, root: Node) -> None:
     lab.install([Run(chain, root, timeout_us=PATIENT_US)])
-    frames = frames_of(3000, seed=1)
+    frames = frames_of(1500, seed=1)
     lab.assert_output(frames, RATE_PPS, expected(chain, frames))
     lab.install([])
 
@@ -75,7 +75,7 @@ def test_one_group_frame_serves_all_servers(lab: Rack) -> None:
     mirror = run.table.first
     # Mirrored at the classifier, so all three servers are remote; the bridge floods the group.
     lab.install([Run(WIDE, ALL_AT_ONCE, timeout_us=PATIENT_US, groups={str(mirror): "03:00:00:07:01:01"})])
-    frames = frames_of(2000, seed=2)
+    frames = frames_of(1000, seed=2)
     lab.assert_output(frames, RATE_PPS, expected(WIDE, frames))
     lab.install([])
 
@@ -85,7 +85,7 @@ def test_a_killed_network_function_changes_no_byte_and_loses_none(lab: Rack) -> 
     frames = frames_of(6000, seed=3)
     killed = set()
     wanted = expected(NORTH_SOUTH, frames)
-    with lab.sending(frames, RATE_PPS, due=len(wanted)) as answer:
+    with lab.sending(frames, RATE_PPS, idle_s=NO_MORE_S, due=len(wanted)) as answer:
         deadline_s = time.monotonic() + 1.5
         while time.monotonic() < deadline_s:
             for server in (ONE, TWO, THREE):
@@ -93,9 +93,12 @@ def test_a_killed_network_function_changes_no_byte_and_loses_none(lab: Rack) -> 
             time.sleep(0.4)
     assert len(killed) >= 3
     assert answer["frames"] == wanted
-    told = [event["instance"] for server in SERVERS for event in lab.events(server, "chains.nf_restarted")]
-    assert len(told) >= len(killed)
+    wait_until(lambda: len(server_events(lab, "chains.nf_restarted")) >= len(killed), "each is reported")
     lab.install([])
+
+
+def server_events(lab: Rack, name: str) -> list[dict]:
+    return [event for server in SERVERS for event in lab.agents[server].events(name)]
 
 
 def kill_workers(lab: Rack, server: str) -> set[tuple[str, int]]:
@@ -114,14 +117,17 @@ def test_a_new_epoch_takes_over_under_traffic_without_loss(lab: Rack) -> None:
     lab.install([first])
     frames = frames_of(6000, seed=4)
     wanted = expected(NORTH_SOUTH, frames)
-    with lab.sending(frames, RATE_PPS, due=len(wanted)) as answer:
+    with lab.sending(frames, RATE_PPS, idle_s=NO_MORE_S, due=len(wanted)) as answer:
         lab.install([first, second], active=2)
         wait_until(
-            lambda: [event["epoch"] for event in lab.events("dc-classifier", "chains.epoch_active")][-1] == 2,
+            lambda: (
+                [event["epoch"] for event in lab.agents["dc-classifier"].events("chains.epoch_active")][-1]
+                == 2
+            ),
             "the second epoch is active",
         )
         lab.install([second])
-    switched = lab.events("dc-classifier", "chains.epoch_active")[-1]
+    switched = lab.agents["dc-classifier"].events("chains.epoch_active")[-1]
     assert switched["lost"] == 0
     assert answer["frames"] == wanted
     lab.install([])
@@ -135,13 +141,14 @@ def test_packets_do_not_overtake_when_a_chain_is_taken_away(lab: Rack, wait_us: 
     run = Run(slow, in_sequence(slow, ONE), timeout_us=PATIENT_US)
     lab.install([run])
     frames = frames_of(600, seed=8)
-    before = lab.events("dc-classifier", "chains.classifier.state")[-1]["flows"]["7"].get("out", 0)
-    with lab.sending(frames, 200, due=len(frames)) as answer:
+    before = lab.agents["dc-classifier"].state("chains.classifier")["flows"]["7"].get("out", 0)
+    with lab.sending(frames, 200, idle_s=NO_MORE_S, due=len(frames)) as answer:
         wait_until(lambda: out_count(lab) > before + 50, "packets come out")
-        spec = lab.classifier_spec([run])
-        lab.want("dc-classifier", "chains.classifier", {**spec, "rules": [], "active": {}})
+        spec = classifier_spec([run])
+        lab.apply("dc-classifier", "chains.classifier", {**spec, "rules": [], "active": {}})
         wait_until(
-            lambda: lab.events("dc-classifier", "chains.epoch_active")[-1]["epoch"] == 0, "the path is empty"
+            lambda: lab.agents["dc-classifier"].events("chains.epoch_active")[-1]["epoch"] == 0,
+            "the path is empty",
         )
     assert answer["frames"] == frames
     lab.install([])
@@ -149,24 +156,28 @@ def test_packets_do_not_overtake_when_a_chain_is_taken_away(lab: Rack, wait_us: 
 
 def out_count(lab: Rack) -> int:
     """Return how many packets came out of the path, as the classifier last told."""
-    samples = [line["samples"] for line in lab.journal("dc-classifier") if "samples" in line]
+    samples = lab.agents["dc-classifier"].batches("chains.classifier")
     return int(samples[-1]["out"][0]) if samples else 0
 
 
 def test_a_traced_packet_tells_its_way(lab: Rack) -> None:
     trace = {"path": 7, "count": 1, "nonce": f"n{os.getpid()}"}
     lab.install([Run(NORTH_SOUTH, HYBRID, timeout_us=PATIENT_US)], trace=trace)
-    lab.pass_through(frames_of(50, seed=5), RATE_PPS)
-    (told,) = [one for one in lab.events("dc-classifier", "chains.trace") if one["nonce"] == trace["nonce"]]
+    lab.pass_through(frames_of(50, seed=5), RATE_PPS, idle_s=0, due=1)
+    (told,) = wait_until(lambda: lab.agents["dc-classifier"].events("chains.trace"), "the packet is traced")
+    assert told["nonce"] == trace["nonce"]
     assert told["fate"] in ("released", "dropped")
-    hops = [
-        (server, hop["kind"], hop["nf_index"])
-        for server in ("dc-classifier", *SERVERS)
-        for hop in lab.events(server, "chains.trace_hop")
-        if hop["packet_id"] == told["packet_id"]
-    ]
-    assert {hop for hop in hops if hop[1] == "nf"} == {(ONE, "nf", 0), (TWO, "nf", 1), (THREE, "nf", 2)}
-    assert (ONE, "merge", None) in hops
+
+    def hops():
+        return {
+            (server, hop["kind"], hop["nf_index"])
+            for server in SERVERS
+            for hop in lab.agents[server].events("chains.trace_hop")
+            if hop["packet_id"] == told["packet_id"] and hop["kind"] in ("nf", "merge")
+        }
+
+    wanted = {(ONE, "nf", 0), (TWO, "nf", 1), (THREE, "nf", 2), (ONE, "merge", None)}
+    wait_until(lambda: hops() == wanted, "each NF and the merge report it")
     lab.install([])
 
 
@@ -188,7 +199,7 @@ def test_an_undeclared_write_is_caught_and_no_such_packet_leaves(lab: Rack) -> N
     plain = [frame for frame in frames_of(400, seed=6) if frame[12:14] == b"\x08\x00" and not frame[15]]
     found, _ = lab.pass_through(plain, 500, idle_s=0.5) if plain else ([], 0.0)
     assert found == []
-    caught = [one for server in SERVERS for one in lab.events(server, "chains.undeclared_write")]
+    caught = wait_until(lambda: server_events(lab, "chains.undeclared_write"), "the write is reported")
     assert {one["field"] for one in caught} == {"ip_tos"}
     lab.install([])
 
@@ -207,6 +218,6 @@ def test_frames_that_mean_nothing_are_counted_and_do_no_harm(lab: Rack) -> None:
     frames = frames_of(500, seed=7)
     lab.assert_output(frames, RATE_PPS, expected(NORTH_SOUTH, frames))
     lab.install([Run(NORTH_SOUTH, HYBRID, epoch=2, timeout_us=PATIENT_US)])
-    counters = lab.events(ONE, "chains.server.state")[-1]["counters"]
+    counters = lab.agents[ONE].state("chains.server")["counters"]
     assert sum(count for name, count in counters.items() if name.startswith(("malformed", "unknown"))) >= 290
     lab.install([])

@@ -9,10 +9,10 @@ import pytest
 
 from nfvportal.datapath.linux.capabilities import kernel_capabilities
 from nfvportal.datapath.linux.realtime import PRECEDENCE
-from tests.device.chains.agent.attachment.box import running_box, specs_of
+from tests.bed.inline import ROLE, SERVER_ROLE, running_box
 from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.device.in_namespace import in_namespace
-from tests.support.rack import loops_ensure
+from tests.support.chain_specs import specs_of
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="priorities need root")
@@ -29,18 +29,17 @@ def test_only_the_packet_path_has_precedence(tmp_path: Path, is_gateway: bool) -
     needs_wireguard_go = is_gateway and not kernel_capabilities().result()["wireguard"]
     priority = {(os.SCHED_RR if needs_wireguard_go else os.SCHED_OTHER, PRECEDENCE)}
     expected = {"apps.chains.agent.forwarder": priority, "fork of apps.chains.agent.forwarder": priority}
-    loops_ensure()
     os.setpriority(os.PRIO_PROCESS, 0, 0)
     with running_box(tmp_path, is_router=False) as box:
         server, classifier = specs_of(chain_of(HAS_A_PROCESS), ONE)
-        box.want(server, "chains.server")
-        box.want({**classifier, "mode": "transparent"})
+        box.agent.want(SERVER_ROLE, server)
+        box.agent.want(ROLE, {**classifier, "mode": "transparent"})
         box.start(under=AS_ON_A_GATEWAY if is_gateway else ())
         box.wait_passes()
         wait_until(lambda: packet_path() == expected, "the packet path has its priority")
         assert ((os.SCHED_RR, 0) in box.priorities()["nfvportal.agent"]) == is_gateway
 
-        box.want({**server, "has_trials": True}, "chains.server")
+        box.agent.want(SERVER_ROLE, {**server, "has_trials": True})
         trial = wait_until(
             lambda: box.priorities().get("apps.chains.agent.server.self_test"), "the self-test runs"
         )

@@ -9,9 +9,9 @@ import pytest
 
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from tests.bed.rack import Rack, rack
 from tests.support.proof import prove, times_now, truth_of
 from tests.support.proof_cases import CASES, cases_here, proof_frames
-from tests.support.rack import Rack, rack
 
 PACKETS = 3000
 

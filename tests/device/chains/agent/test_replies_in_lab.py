@@ -12,7 +12,8 @@ from apps.chains.engine.packets.protocols import UDP
 from nfvportal.datapath.plane.packet_socket import FRAME_MAX
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
-from tests.device.chains.agent.rack_chains import ONE, THREE, TWO, chain_of, in_sequence
+from tests.bed.rack import Rack, loops_ensure, rack
+from tests.device.chains.agent.rack_chains import ONE, THREE, TWO, chain_of
 from tests.device.chains.agent.rack_replies import (
     BYTES,
     FIREWALL,
@@ -24,7 +25,7 @@ from tests.device.chains.agent.rack_replies import (
     transfer,
 )
 from tests.support import small_link
-from tests.support.rack import Rack, Run, loops_ensure, rack
+from tests.support.chain_specs import Run, in_sequence
 
 RULES = (
     "table bridge filter {\n chain pass {\n type filter hook forward priority 0\n tcp dport 23 drop\n }\n}\n"
@@ -113,7 +114,7 @@ def test_frames_that_no_server_takes_are_counted_and_pass_where_there_is_no_chai
     lab.install([Run(monitor, in_sequence(monitor, ONE), path=9)])
     lab.assert_output(frames, 500, [frame for frame in frames if len(frame) < 2000])
     lab.install([])
-    told = lab.events("dc-classifier", "chains.classifier.state")[-1]["flows"]["9"]
+    told = lab.agents["dc-classifier"].state("chains.classifier")["flows"]["9"]
     assert (told["in"], told["out"], told["dropped"], told["too_long"]) == (80, 40, 40, 40)
     lab.assert_output(frames, 500, [frame[:FRAME_MAX] for frame in frames])
 
@@ -124,10 +125,10 @@ def test_packets_that_grew_too_long_for_the_next_link_are_counted(lab: Rack) -> 
     ends = bytes((10, 9, 0, 10)), bytes((10, 9, 0, 20))
     frames = [build_frame(FrameParts(*ends, UDP, bytes(size), 5, 9000)) for size in (100, 1472)] * 20
     lab.install([Run(sealing, in_sequence(sealing, ONE), path=11)])
-    known = lab.events("dc-classifier", "chains.classifier.state")[-1]["lost"]
+    known = lab.agents["dc-classifier"].state("chains.classifier")["lost"]
     assert len(lab.pass_through(frames, 500, due=20)[0]) == 20
     lab.install([])
-    assert lab.events("dc-classifier", "chains.classifier.state")[-1]["lost"] - known == 20
+    assert lab.agents["dc-classifier"].state("chains.classifier")["lost"] - known == 20
 
 
 def test_nobody_outside_reaches_the_inside_past_a_firewall(lab: Rack) -> None:
@@ -158,5 +159,5 @@ def test_a_rejection_crosses_servers_and_merges_unless_an_earlier_nf_drops(lab: 
         in lab.lab.exec("dc-generator", [sys.executable, "-c", CONNECT, SINK], 240)["stderr"]
     )
     lab.install([])
-    counts = lab.events("dc-classifier", "chains.classifier.state")[-1]["flows"]["10"]
+    counts = lab.agents["dc-classifier"].state("chains.classifier")["flows"]["10"]
     assert (counts["dropped_by"], counts["replies_sent"]) == ({"1": 5, "2": 1}, 1)

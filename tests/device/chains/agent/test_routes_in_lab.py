@@ -14,9 +14,10 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from tests.bed.rack import Rack, rack
 from tests.device.chains.agent.rack_chains import ONE, PATIENT_US, RATE_PPS, TWO, chain_of
 from tests.device.chains.agent.rack_replies import FIREWALL, GENERATOR, NAT, PUBLIC, SINK
-from tests.support.rack import Rack, Run, rack
+from tests.support.chain_specs import Run
 from tests.support.waiting import wait_until
 
 FLOWS = 64
@@ -93,7 +94,7 @@ def translating_run(epoch: int) -> Run:
 
 def active_epoch(lab: Rack, path: int) -> int:
     """Return the epoch that the classifier last switched a path to."""
-    events = lab.events("dc-classifier", "chains.epoch_active")
+    events = lab.agents["dc-classifier"].events("chains.epoch_active")
     return [event["epoch"] for event in events if event["path"] == path][-1]
 
 

@@ -13,6 +13,7 @@ from apps.chains.agent.switch.drivers import BridgeMdb
 from apps.chains.engine.plane.steering import Group, groups_of, switch_groups
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.isolation import probe_isolation
+from tests.bed.rack import Rack, rack
 from tests.device.chains.agent.rack_chains import (
     HYBRID,
     NORTH_SOUTH,
@@ -24,8 +25,8 @@ from tests.device.chains.agent.rack_chains import (
     expected,
     frames_of,
 )
+from tests.support.chain_specs import SERVERS, Run
 from tests.support.open_vswitch import OpenVSwitch, why_not
-from tests.support.rack import SERVERS, Rack, Run, rack
 from tests.support.waiting import wait_until
 
 PORTS = {name: f"to-{name.removeprefix('dc-')}" for name in SERVERS}
@@ -56,24 +57,23 @@ def pass_by(lab: Rack, rate_pps: float = RATE_PPS, **spec: str) -> tuple[str, in
     groups: list[Group] = list(groups_of(table, 7, 1))
     assert [group.members for group in groups] == [(ONE, TWO)], "the third server has no branch of the mirror"
     wanted = {mac: list(ports) for mac, ports in switch_groups(groups, PORTS).items()}
-    state = lab.want_until(
-        "dc-switch", "chains.switch", {"groups": wanted, **spec}, lambda state: state["groups"] == wanted
-    )
+    state = lab.apply("dc-switch", "chains.switch", {"groups": wanted, **spec})
+    assert state["groups"] == wanted
     macs = {str(group.operator): group.mac for group in groups}
     lab.install([Run(NORTH_SOUTH, HYBRID, timeout_us=PATIENT_US, groups=macs)])
-    assert lab.events("dc-classifier", "chains.classifier.state")[-1]["mirror"] == "groups of the fabric"
+    assert lab.agents["dc-classifier"].state("chains.classifier")["mirror"] == "groups of the fabric"
     before = received(lab, THREE)
     frames = frames_of(COUNT, seed=2)
     lab.assert_output(frames, rate_pps, expected(NORTH_SOUTH, frames))
     took = received(lab, THREE) - before
     lab.install([])
-    lab.want_until("dc-switch", "chains.switch", {"groups": {}, **spec}, lambda state: not state["groups"])
+    assert not lab.apply("dc-switch", "chains.switch", {"groups": {}, **spec})["groups"]
     return str(state["driver"]), took
 
 
 @pytest.mark.parametrize("name", [BridgeMdb.name])
 def test_every_driver_copies_for_the_members_only(lab: Rack, name: str) -> None:
-    state = lab.want_until("dc-switch", "chains.switch", {"groups": {}}, lambda _: True)
+    state = lab.apply("dc-switch", "chains.switch", {"groups": {}})
     if state["probed"][name] != "ok":
         pytest.skip(f"{name}: {state['probed'][name]}")
     driver, took = pass_by(lab, driver=name)

@@ -8,7 +8,7 @@ import pytest
 
 from apps.chains.agent.switch.role import Switch, parse_switch_spec
 from nfvportal.common.errors import InvalidInputError
-from tests.device.chains.agent.switch_bed import GROUP, Context, Ends, copies, make_bridge
+from tests.bed.bridge import GROUP, Context, Ends, copies, make_bridge
 from tests.device.in_namespace import in_namespace
 
 

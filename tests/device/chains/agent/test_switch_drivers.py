@@ -9,7 +9,8 @@ import pytest
 
 from apps.chains.agent.switch.drivers import BridgeMdb, SwitchDriver, choose_driver
 from nfvportal.common.errors import InvalidInputError
-from tests.device.chains.agent.switch_bed import GROUP, OTHER_GROUP, PORTS, Ends, frame_to, make_bridge, sh
+from tests.bed.bridge import GROUP, OTHER_GROUP, PORTS, Ends, frame_to, make_bridge
+from tests.bed.network import HERE, on
 from tests.device.in_namespace import in_namespace
 
 NAMES = [BridgeMdb.name]
@@ -29,9 +30,12 @@ def apply(driver: SwitchDriver, groups: Mapping[str, set[str]]) -> None:
 
 def rules() -> str:
     """Return everything that could have been changed."""
-    shown = [sh(f"tc filter show dev {port} ingress") + sh(f"tc qdisc show dev {port}") for port in PORTS]
-    shown += [sh("bridge mdb show"), sh("bridge -d link show")]
-    return "\n".join([*shown, sh("nft list ruleset")] if shutil.which("nft") else shown)
+    shown = [
+        on(HERE, f"tc filter show dev {port} ingress") + on(HERE, f"tc qdisc show dev {port}")
+        for port in PORTS
+    ]
+    shown += [on(HERE, "bridge mdb show"), on(HERE, "bridge -d link show")]
+    return "\n".join([*shown, on(HERE, "nft list ruleset")] if shutil.which("nft") else shown)
 
 
 def each_driver(body: Callable[[str], None]) -> Callable[..., None]:
@@ -122,7 +126,7 @@ def test_seven_members_are_not_nested() -> None:
 @in_namespace
 def test_a_bridge_that_keeps_no_groups_floods() -> None:
     make_bridge()
-    sh("ip link set br0 type bridge mcast_snooping 0")
+    on(HERE, "ip link set br0 type bridge mcast_snooping 0")
     driver, probed = asyncio.run(choose_driver())
     assert probed["bridge_mdb"] != "ok"
     assert driver.name == "bridge_flood"

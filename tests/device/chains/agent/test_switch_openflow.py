@@ -14,16 +14,8 @@ from apps.chains.agent.switch import openflow as switch_openflow
 from apps.chains.agent.switch.openflow import OpenFlow
 from apps.chains.agent.switch.role import Switch, parse_switch_spec
 from nfvportal.common.errors import InvalidInputError
-from tests.device.chains.agent.switch_bed import (
-    GROUP,
-    OTHER_GROUP,
-    PORTS,
-    Context,
-    Ends,
-    frame_to,
-    make_bridge,
-    sh,
-)
+from tests.bed.bridge import GROUP, OTHER_GROUP, PORTS, Context, Ends, frame_to, make_bridge
+from tests.bed.network import HERE, on
 from tests.device.in_namespace import in_namespace
 from tests.support.open_vswitch import OpenVSwitch, open_vswitch, why_not
 from tests.support.waiting import PATIENCE_S
@@ -57,7 +49,7 @@ def switch_here() -> Iterator[OpenVSwitch]:
     if reason := why_not():
         pytest.skip(reason)
     make_bridge()
-    sh("ip link del br0")
+    on(HERE, "ip link del br0")
     with tempfile.TemporaryDirectory(prefix="nfvovs-") as name, open_vswitch(Path(name), PORTS) as switch:
         yield switch
 

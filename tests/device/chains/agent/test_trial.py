@@ -10,8 +10,8 @@ from apps.chains.agent.server.self_test import TRIED
 from apps.chains.engine.nfs.registry import MAKERS
 from nfvportal.datapath.plane.jit.directory import cache_directory
 from nfvportal.portal.fleet.agent_archive import agent_archive
+from tests.bed.rack import loops_ensure
 from tests.device.in_namespace import in_namespace, ip_json
-from tests.support.rack import loops_ensure
 
 IS_ROOT = os.geteuid() == 0
 

@@ -28,8 +28,8 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.layers import Layer
 from apps.chains.engine.plane.shim import Shim, ShimFlag, shim_encode
 from apps.chains.formats.device_spec import parse_server_spec
+from tests.support.chain_specs import Run
 from tests.support.fake_ring import FakeRing
-from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, ONE, Fabric, mac_of
 from tests.unit.chains.engine.nfs.making import error_about, packet
 

@@ -27,6 +27,7 @@ from apps.chains.engine.packets.traffic_mix import TrafficMix, TrafficSource
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.plane.frame_ring import PACKET_MAX
+from tests.bed.bridge import Context, make_bridge
 from tests.device.chains.agent.foreign_bed import (
     FRAMES,
     OPEN,
@@ -39,7 +40,6 @@ from tests.device.chains.agent.foreign_bed import (
     use_program,
     with_tool,
 )
-from tests.device.chains.agent.switch_bed import Context, make_bridge
 from tests.support.confined import assert_confined
 from tests.support.foreign import ADDRESS_RULES, ADDRESS_TWIN, BridgedTwin, missing_tool
 from tests.support.waiting import wait_until

@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
 
 import pytest
@@ -17,13 +18,25 @@ from apps.chains.engine.packets.resolution import request_frame
 from apps.chains.engine.profiles import ActionProfile
 from apps.chains.engine.programs.library import read_manifest
 from nfvportal.datapath.linux.descriptors import readable
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.datapath.plane.packet_socket import PacketSocket, received_by
-from nfvportal.lab.bring_up import require_tools
-from tests.device.chains.agent.appliances.bed import (
+from tests.bed.appliances import Machine
+from tests.bed.inline import (
+    CLIENT,
+    DENIED_PORT,
+    OPEN_PORT,
+    ROUTER,
+    SERVER,
+    SERVER_6,
+    SERVER_ROLE,
+    UPLINK,
+    running_box,
+    set_fabric_mtu,
+    socket_to,
+)
+from tests.bed.network import HERE, at, ip, nft
+from tests.device.chains.agent.appliances.appliance_chains import (
     FILE,
     FILE_DIGEST,
-    Machine,
     appliance,
     between,
     curl,
@@ -31,32 +44,14 @@ from tests.device.chains.agent.appliances.bed import (
     serve,
     wait_for_health,
 )
-from tests.device.chains.agent.attachment.box import (
-    CLIENT,
-    DENIED_PORT,
-    OPEN_PORT,
-    ROUTER,
-    SERVER,
-    SERVER_6,
-    UPLINK,
-    _socket,
-    running_box,
-)
 from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
 from tests.device.chains.agent.foreign_bed import skip_without_rewriting, with_tool
-from tests.device.in_namespace import ip
-from tests.support.rack import SERVERS, loops_ensure
-from tests.support.waiting import wait_until
+from tests.device.chains.agent.rack_chains import PATIENT_US
+from tests.support.chain_specs import SERVERS
+from tests.support.waiting import PATIENCE_S, wait_until
 
 PASSES, TIMES_OUT, IS_REFUSED = (0, FILE_DIGEST, ""), (28, "", ""), (7, "", "")
 WEB = f"http://{SERVER}"
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _prerequisites():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 def outcome(box, requests):
@@ -75,20 +70,20 @@ def counts(box, column):
 
 def arp_copies(box):
     """Return how often one ARP request from the client arrives at the server."""
-    with inside_network(box.server):
+    with at(box.server):
         receiver = PacketSocket("eth0", 0x0806)
-    with inside_network(box.client):
+    with at(box.client):
         sender = PacketSocket("eth0", 0)
     sender.send(frame := request_frame(bytes((10, 1, 0, 77)), sender.mac, bytes((10, 1, 0, 78))))
     arrived = []
-    while readable([receiver], 0.3 if frame in arrived else 30):
+    while readable([receiver], 0.3 if frame in arrived else PATIENCE_S):
         arrived += receiver.frames()
     return arrived.count(frame)
 
 
 def check_kernel_path(box, machine):
     """An offloaded flow still passes the appliance, and what that rewrites meets the NFs behind it."""
-    with _socket(box.client, SERVER) as sender, _socket(box.server, SERVER) as receiver:
+    with socket_to(box.client, SERVER) as sender, socket_to(box.server, SERVER) as receiver:
         receiver.bind(("", 4001))
         numbers = itertools.count()
 
@@ -104,7 +99,7 @@ def check_kernel_path(box, machine):
         os.kill(box.forwarder_pid(), signal.SIGSTOP)
         try:
             exchange()
-            machine.load("insert rule inet wall forward udp dport 4001 drop")
+            nft(machine.name, "insert rule inet wall forward udp dport 4001 drop")
             sender.sendto(b"dropped", (SERVER, 4001))
             assert not readable([receiver], 0.1)
         finally:
@@ -122,11 +117,12 @@ def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path, is_
             cabled = outcome(box, requests)
         assert cabled == (PASSES, PASSES, TIMES_OUT, TIMES_OUT, CLIENT)
         instances = {"box": [machine.spec]}
-        box.deploy(between(appliance()), appliances=instances)
+        # No packet may time out: none enters before the server runs, and a busy CPU does not count as loss.
+        box.deploy(between(appliance()), appliances=instances, is_server_first=True, timeout_us=PATIENT_US)
         assert outcome(box, requests) == cabled
         assert curl(box.client, f"http://[{SERVER_6}]/") == PASSES
         assert arp_copies(box) == 1
-        with _socket(box.client, SERVER) as sender, _socket(box.server, SERVER) as receiver:
+        with socket_to(box.client, SERVER) as sender, socket_to(box.server, SERVER) as receiver:
             receiver.bind(("", 4000))
             sender.sendto(FILE[:5000], (SERVER, 4000))  # in fragments
             sender.setsockopt(socket.SOL_UDP, 103, 1000)  # UDP_SEGMENT
@@ -139,13 +135,15 @@ def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path, is_
         else:
             assert counts(box, "offloaded") == counts(box, "kernel_stages") == [0, 0]
 
+        # The next change can lose packets of the download. The classifier would wait out their long timeout.
+        box.deploy(between(appliance()), appliances=instances, waits_for_samples=False)
         rejecting = "last", "firewall", {"default": "allow", "rules": [{"action": "reject", "dst_port": 81}]}
         with ThreadPoolExecutor() as pool:
             download = pool.submit(curl, box.client, WEB, "--limit-rate", "1500k")
             box.deploy(between(appliance(on_failure="bypass"), last=rejecting), appliances=instances)
         assert download.result() == PASSES
         assert curl(box.client, f"{WEB}:81/") == IS_REFUSED, "the reset has passed the appliance backwards"
-        assert box.arrivals(SERVER) == [CLIENT]
+        assert box.arrivals(SERVER, is_due=True) == [CLIENT]
 
         for order in ({"first": NAT}, {"last": NAT}):
             box.deploy(between(appliance(), **order), appliances=instances)
@@ -154,8 +152,8 @@ def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path, is_
 
 
 @with_tool("nft")
-def test_another_instance_takes_over_and_then_the_failure_policy(tmp_path, capfd):
-    with running_box(tmp_path, is_router=False) as box:
+def test_another_instance_takes_over_and_then_the_failure_policy(tmp_path):
+    with running_box(tmp_path, is_router=False) as box, ExitStack() as faults:
         one, two = Machine("one"), Machine("two")
         probe = {
             "probe": "tcp",
@@ -165,60 +163,54 @@ def test_another_instance_takes_over_and_then_the_failure_policy(tmp_path, capfd
         }
         instances = {"box": [one.spec | probe, two.spec]}
         box.deploy(between(appliance()), appliances=instances)
-        wait_for_health(tmp_path, active="one", instances={"one": "", "two": ""})
+        wait_for_health(box, active="one", instances={"one": "", "two": ""})
         box.wait_passes()
-        one.hang()
-        wait_for_health(
-            tmp_path,
-            active="two",
-            instances={"one": "the tcp probe does not pass from one-lan to one-wan", "two": ""},
-        )
-        box.wait_passes()
-        assert not box.arrivals(SERVER, DENIED_PORT)
-        one.resume()
-        wait_for_health(tmp_path, active="two", instances={"one": "", "two": ""})
+        with one.hung():
+            problem = "the tcp probe does not pass from one-lan to one-wan"
+            wait_for_health(box, active="two", instances={"one": problem, "two": ""})
+            box.wait_passes()
+            assert not box.arrivals(SERVER, DENIED_PORT)
+        wait_for_health(box, active="two", instances={"one": "", "two": ""})
 
-        one.hang()
-        two.unplug()
-        wait_for_health(tmp_path, active="", is_bypassed=False)
-        assert not box.arrivals(SERVER)
-        box.deploy(between(appliance(on_failure="bypass")), appliances=instances)
-        box.wait_passes(port=DENIED_PORT)
-        two.plug()  # as when a virtual machine starts again
-        wait_for_health(tmp_path, active="two")
-        box.wait_passes()
-        assert not box.arrivals(SERVER, DENIED_PORT)
-        two.hang()
-        wait_for_health(tmp_path, active="", is_bypassed=True)
-        box.wait_passes(port=DENIED_PORT)
-        assert arp_copies(box) == 1
+        with one.hung():
+            two.unplug()
+            wait_for_health(box, active="", is_bypassed=False)
+            assert not box.arrivals(SERVER)
+            box.deploy(between(appliance(on_failure="bypass")), appliances=instances)
+            box.wait_passes(port=DENIED_PORT)
+            two.plug()  # as when a virtual machine starts again
+            wait_for_health(box, active="two")
+            box.wait_passes()
+            assert not box.arrivals(SERVER, DENIED_PORT)
+            faults.enter_context(two.hung())
+            wait_for_health(box, active="", is_bypassed=True)
+            box.wait_passes(port=DENIED_PORT)
+            assert arp_copies(box) == 1
 
-        one.resume()
-        box.stop()
+        box.agent.stop()
         box.start()
-        wait_for_health(tmp_path, active="one")
+        wait_for_health(box, active="one")
         box.wait_passes()
         assert not box.arrivals(SERVER, DENIED_PORT)
 
-        spec = box.stored_spec("chains.server")
+        spec = box.agent.stored()[SERVER_ROLE]["spec"]
         wall = next(nf for nf in spec["nfs"] if nf["appliances"])
         missing = {**wall, "indexes": {"99": 1}, "appliances": [one.spec | {"lan_interface": "missing"}]}
-        box.want({**spec, "nfs": [*spec["nfs"], missing]}, "chains.server")
-        wait_until(lambda: "missing does not exist" in capfd.readouterr().err, "the edit is rejected")
-        assert box.events("chains.server.state")[-1]["nfs"]["tested/box"]["appliance"]["active"] == "one"
+        box.agent.want(SERVER_ROLE, {**spec, "nfs": [*spec["nfs"], missing]})
+        wait_until(lambda: "missing does not exist" in box.agent.log(), "the edit is rejected")
+        assert box.agent.state(SERVER_ROLE)["nfs"]["tested/box"]["appliance"]["active"] == "one"
 
-        ip("address add 10.9.9.9/24 dev one-lan")
+        ip(HERE, "address add 10.9.9.9/24 dev one-lan")
         wall["appliances"] = [one.spec]
-        box.want(spec, "chains.server")
+        box.agent.want(SERVER_ROLE, spec)
         cause = "did not start: one: one-lan has the server's address 10.9.9.9"
-        wait_until(lambda: cause in capfd.readouterr().err, "it is rejected")
+        wait_until(lambda: cause in box.agent.log(), "it is rejected")
 
 
 @with_tool("nft")
 def test_a_router_with_nat_works_as_if_cabled(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
-        for fabric in ("fabric0", "fabric1"):
-            ip(f"link set {fabric} mtu 1600")  # every piece has a single segment
+        set_fabric_mtu(1600)  # every piece has a single segment
         requests, one, two = (
             serve(box.server, 80, DENIED_PORT),
             Machine("one", "router"),
@@ -226,14 +218,12 @@ def test_a_router_with_nat_works_as_if_cabled(tmp_path):
         )
         serve(box.client, 80)
         for host, gateway in ((box.client, ROUTER), (box.server, UPLINK)):
-            with inside_network(host):
-                ip(f"route replace default via {gateway}")
+            ip(host, f"route replace default via {gateway}")
         with one.cabled_directly():
             cabled = outcome(box, requests)
         assert cabled == (PASSES, PASSES, TIMES_OUT, TIMES_OUT, UPLINK)
-        for host in (box.client, box.server, one.space):
-            with inside_network(host):
-                ip("neighbour flush all")
+        for host in (box.client, box.server, one.name):
+            ip(host, "neighbour flush all")
         probe = {
             "probe": "ping",
             "probe_source": "10.1.0.250",
@@ -242,10 +232,10 @@ def test_a_router_with_nat_works_as_if_cabled(tmp_path):
         }
         box.deploy(between(appliance(ROUTING)), appliances={"box": [one.spec | probe, two.spec | probe]})
         assert outcome(box, requests) == cabled
-        wait_for_health(tmp_path, active="one", instances={"one": "", "two": ""})
-        one.hang()
-        wait_for_health(tmp_path, active="two")
-        assert curl(box.client, WEB) == PASSES
+        wait_for_health(box, active="one", instances={"one": "", "two": ""})
+        with one.hung():
+            wait_for_health(box, active="two")
+            assert curl(box.client, WEB) == PASSES
 
 
 @with_tool("nft")
@@ -265,20 +255,20 @@ def test_a_declared_bridge_runs_beside_a_tap_and_its_undeclared_writes_are_detec
             appliances={"box": [machine.spec], "sensor": [sensor.spec | {"probe": "carrier"}]},
         )
         assert outcome(box, requests) == (PASSES, PASSES, TIMES_OUT, TIMES_OUT, CLIENT)
-        with inside_network(sensor.space):
+        with at(sensor.name):
             assert min(received_by(side)[0] for side in ("lan", "wan")) > len(FILE)
-            ip("link set lan down")
-        wait_for_health(tmp_path, "sensor", instances={"tap": "tap-lan has no carrier"})
+            ip(sensor.name, "link set lan down")
+        wait_for_health(box, "sensor", instances={"tap": "tap-lan has no carrier"})
         assert curl(box.client, WEB) == PASSES
-        assert not box.events("chains.undeclared_write")
+        assert not box.agent.events("chains.undeclared_write")
         skip_without_rewriting()
-        machine.load(f"insert rule inet wall forward udp dport {OPEN_PORT} ip dscp set 10")
+        nft(machine.name, f"insert rule inet wall forward udp dport {OPEN_PORT} ip dscp set 10")
         if os.geteuid() == 0:
             assert counts(box, "kernel_stages") == [1, 1]
 
         def reported():
             assert not box.arrivals(SERVER)
-            return box.events("chains.undeclared_write")
+            return box.agent.events("chains.undeclared_write")
 
         (write,) = wait_until(reported, "the write is reported")
         assert (write["nf"], write["field"]) == ("tested/box", "ip_tos")
@@ -297,5 +287,5 @@ def test_a_two_sided_program_gets_each_direction_at_its_own_side(tmp_path, monke
         box.deploy(between(program(read_manifest(text, "wall.yaml"))))
         box.wait_passes()
         box.transfer()
-        assert box.arrivals(CLIENT, OPEN_PORT + 1, is_inbound=True) == [SERVER]
+        assert box.arrivals(CLIENT, OPEN_PORT + 1, is_inbound=True, is_due=True) == [SERVER]
         assert not box.arrivals(CLIENT, is_inbound=True)

@@ -15,26 +15,24 @@ import pytest
 
 from apps.chains.engine.programs.library import shipped_manifests
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import inside_network, new_network, write_sysctls
-from nfvportal.lab.bring_up import require_tools
-from tests.device.chains.agent.appliances.bed import FILE, FILE_DIGEST, between, curl, program, serve
-from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6, running_box
+from nfvportal.datapath.linux.syscalls import inside_network, write_sysctls
+from tests.bed.inline import CLIENT, CLIENT_6, SERVER, SERVER_6, SERVER_ROLE, running_box
+from tests.bed.network import HERE, add_machines, at, ip, wire
+from tests.device.chains.agent.appliances.appliance_chains import (
+    FILE,
+    FILE_DIGEST,
+    between,
+    curl,
+    program,
+    serve,
+)
 from tests.device.chains.agent.foreign_bed import with_tool
-from tests.device.in_namespace import ip
-from tests.support.rack import loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until
 
 PASSES, WEB = (0, FILE_DIGEST, ""), f"http://{SERVER}"
 INTRANET, CLOSED, NARROW = "192.0.2.21", "192.0.2.22", ("198.51.100.2", "2001:db8:3::2")
 WINDOWS, GUEST = "192.0.2.23", "10.1.0.11"
 CACHE = shipped_manifests()["nginx_cache"]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _prerequisites():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 @pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
@@ -56,7 +54,7 @@ def test_the_caching_proxy_serves_the_second_request_itself(tmp_path, is_router)
         assert curl(box.client, f"{WEB}:81/") == curl(box.server, f"http://{CLIENT}/") == PASSES
         wait_until(
             lambda: any(
-                (row or {}).get("cache_hits") == 2 for row in box.samples("chains.server")["nf_counters"]
+                (row or {}).get("cache_hits") == 2 for row in box.samples(SERVER_ROLE)["nf_counters"]
             ),
             "the hits are counted",
         )
@@ -67,25 +65,21 @@ def test_the_caching_proxy_serves_the_second_request_itself(tmp_path, is_router)
 
 def uploads_find_the_path_mtu(box, directory):
     """The server's machine becomes a router to a narrow path."""
-    far = new_network()
-    with inside_network(box.server):
-        run_command(
-            f"ip link add far up type veth peer eth0 netns /proc/self/fd/{far}".split(), pass_fds=[far]
-        )
+    far = "far"
+    add_machines(far)
+    wire(box.server, "far", far, "eth0")
+    with at(box.server):
         write_sysctls({"net/ipv4/ip_forward": "1", "net/ipv6/conf/all/forwarding": "1"})
     for server, router, own in zip(
         NARROW, (SERVER, SERVER_6), ("198.51.100.1/24", "2001:db8:3::1/64 nodad"), strict=True
     ):
-        with inside_network(box.server):
-            ip(f"address add {own} dev far")
-            ip(f"route add {server} dev far mtu lock 1300")
-        with inside_network(far):
-            ip("link set eth0 up")
-            ip(f"address add {server}/{own.partition('/')[2]} dev eth0")
-            ip(f"route add default via {own.partition('/')[0]}")
-        ip(f"route add {server} via {router}")
+        ip(box.server, f"address add {own} dev far")
+        ip(box.server, f"route add {server} dev far mtu lock 1300")
+        ip(far, f"address add {server}/{own.partition('/')[2]} dev eth0")
+        ip(far, f"route add default via {own.partition('/')[0]}")
+        ip(HERE, f"route add {server} via {router}")
     serve(far, 80)
-    with inside_network(box.client):
+    with at(box.client):
         for server in NARROW:
             link = http.client.HTTPConnection(server, 80, timeout=PATIENCE_S)
             link.request("POST", "/", FILE)
@@ -141,9 +135,9 @@ def ask(path, method="GET", body=None, **headers):
 def test_what_works_without_the_cache_works_with_it(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         is_over = threading.Event()
-        with inside_network(box.server):
+        with at(box.server):
             for address in (INTRANET, CLOSED):
-                ip(f"address add {address}/24 dev eth0")
+                ip(box.server, f"address add {address}/24 dev eth0")
             hook = "type filter hook input priority 0"
             denial = f"ip saddr {GUEST} tcp dport 80 reject with tcp reset"
             run_command(["nft", f"table ip own {{ chain input {{ {hook}; {denial}; }}; }}"])
@@ -153,12 +147,12 @@ def test_what_works_without_the_cache_works_with_it(tmp_path):
                 threading.Thread(target=server.serve_forever, daemon=True).start()
         box.deploy(between(program(CACHE, cache_mb=9, bypass=[INTRANET, "2001:db8:9::/48"])))
         box.wait_passes()
-        with inside_network(box.client):
+        with at(box.client):
             with pytest.raises(ConnectionRefusedError):  # so a client tries the next address
                 socket.create_connection((CLOSED, 80), PATIENCE_S)
 
             assert [ask("/note") for _ in range(2)] == [(200, b"old", "MISS"), (200, b"old", "HIT")]
-            ip(f"address add {GUEST}/24 dev eth0")
+            ip(box.client, f"address add {GUEST}/24 dev eth0")
             with pytest.raises(ConnectionRefusedError):  # so it gets no cached page either
                 socket.create_connection((SERVER, 80), PATIENCE_S, (GUEST, 0))
             assert ask("/note", "PUT", b"new")[0] == 204
@@ -226,8 +220,8 @@ def windows_logins_stay_with_their_users(box):
     class Server(socketserver.ThreadingTCPServer):
         daemon_threads = True
 
-    with inside_network(box.server):
-        ip(f"address add {WINDOWS}/24 dev eth0")
+    with at(box.server):
+        ip(box.server, f"address add {WINDOWS}/24 dev eth0")
         servers = [Server((WINDOWS, 80), _WindowsServer)]
         Server.address_family = socket.AF_INET6
         servers.append(Server((SERVER_6, 80), _WindowsServer))
@@ -236,7 +230,7 @@ def windows_logins_stay_with_their_users(box):
     for host, client in ((WINDOWS, CLIENT), (f"[{SERVER_6}]", CLIENT_6)):
         digest = hashlib.sha256(f"carol {client} 0".encode()).hexdigest()
         assert curl(box.client, f"http://{host}/me", "--ntlm", "-u", "carol:secret") == (0, digest, "")
-    with inside_network(box.client):
+    with at(box.client):
         # Several users of one host, as on a terminal server.
         first, second, third = (http.client.HTTPConnection(WINDOWS, timeout=PATIENCE_S) for _ in range(3))
         assert log_in(first, "", 0) == log_in(first, "NTLM", 1, body=FILE) == (401, "")

@@ -5,14 +5,14 @@ from contextlib import ExitStack
 import pytest
 
 from nfvportal.datapath.linux.descriptors import readable
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.datapath.plane.packet_socket import received_by
-from tests.device.chains.agent.appliances.bed import FILE, Machine, appliance, between, wait_for_health
-from tests.device.chains.agent.attachment.box import SERVER, SERVER_6, _socket, running_box
+from tests.bed.appliances import Machine
+from tests.bed.inline import SERVER, SERVER_6, running_box, socket_to
+from tests.bed.network import at
+from tests.device.chains.agent.appliances.appliance_chains import FILE, appliance, between, wait_for_health
 from tests.device.chains.agent.attachment.offloading import needs_bpf
 from tests.device.chains.agent.foreign_bed import with_tool
-from tests.support.rack import loops_ensure
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 # Much more than the probes that an instance gets meanwhile.
 DATA = FILE[:5000]
@@ -23,7 +23,7 @@ class Connection:
 
     def __init__(self, box, target, resources):
         self.client, self.server = (
-            resources.enter_context(_socket(host, target)) for host in (box.client, box.server)
+            resources.enter_context(socket_to(host, target)) for host in (box.client, box.server)
         )
         self.server.bind(("", 0))
         self.client.connect((target, self.server.getsockname()[1]))
@@ -46,13 +46,13 @@ class Connection:
         """Only the connection's instance knows what an ICMP error is about."""
         self.server.close()
         self.client.send(b"anybody there?")
-        assert readable([self.client], 30)
+        assert readable([self.client], PATIENCE_S)
         with pytest.raises(ConnectionRefusedError):
             self.client.recv(9)
 
 
 def carried_bytes(machine):
-    with inside_network(machine.space):
+    with at(machine.name):
         return sum(received_by(side)[0] for side in ("lan", "wan"))
 
 
@@ -60,7 +60,6 @@ def carried_bytes(machine):
 @pytest.mark.parametrize("is_steered", [True, False])
 @with_tool("nft")
 def test_connections_stay_with_their_instance_until_it_fails(tmp_path, is_steered):
-    loops_ensure()
     with running_box(tmp_path, is_router=False) as box, ExitStack() as resources:
         machines = one, two, three = [Machine(name) for name in ("one", "two", "three")]
 
@@ -76,7 +75,7 @@ def test_connections_stay_with_their_instance_until_it_fails(tmp_path, is_steere
             return {each: each.instance(machines) for each in connections}
 
         deploy(one.spec, two.spec)
-        wait_for_health(tmp_path, in_use=["one", "two"])
+        wait_for_health(box, in_use=["one", "two"])
         for target in (SERVER, SERVER_6):
             box.wait_passes(target)
             for _ in range(4):
@@ -85,26 +84,23 @@ def test_connections_stay_with_their_instance_until_it_fails(tmp_path, is_steere
         assert set(first.values()) == {"one", "two"}
 
         deploy(one.spec | {"is_draining": True}, two.spec, three.spec)
-        wait_for_health(tmp_path, in_use=["two", "three"])
+        wait_for_health(box, in_use=["two", "three"])
         assert places(first) == first
         second = opened()
         assert set(second.values()) == {"two", "three"}
 
-        two.hang()
-        wait_for_health(tmp_path, in_use=["three"])
         moved = {each: "three" if name == "two" else name for each, name in (first | second).items()}
-
-        assert places(moved) == moved
-        two.resume()
-        wait_for_health(tmp_path, in_use=["two", "three"])
+        with two.hung():
+            wait_for_health(box, in_use=["three"])
+            assert places(moved) == moved
+        wait_for_health(box, in_use=["two", "three"])
         assert places(moved) == moved
         for each in list(first)[:4] + list(second)[:4]:  # the server limits its rate of errors
             each.check_error()
 
-        for machine in (two, three):
-            machine.hang()
-        wait_for_health(tmp_path, in_use=["one"])
-        box.wait_passes()
-        one.hang()
-        wait_for_health(tmp_path, in_use=[])
-        wait_until(lambda: not box.arrivals(SERVER), "it fails closed")
+        with two.hung(), three.hung():
+            wait_for_health(box, in_use=["one"])
+            box.wait_passes()
+            with one.hung():
+                wait_for_health(box, in_use=[])
+                wait_until(lambda: not box.arrivals(SERVER), "it fails closed")

@@ -2,7 +2,7 @@
 
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.syscalls import offloads_of
-from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, DENIED_PORT
+from tests.bed.inline import CLIENT, CLIENT_6, DENIED_PORT
 from tests.device.in_namespace import ip, ip_json
 
 PUBLIC = "192.0.2.99"

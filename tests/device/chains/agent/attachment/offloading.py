@@ -10,10 +10,8 @@ import pytest
 
 from apps.chains.engine.packets.frame_builder import FrameParts
 from apps.chains.engine.packets.protocols import TCP, UDP
-from nfvportal.lab.bring_up import require_tools
-from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER
+from tests.bed.inline import CLIENT, CLIENT_6, SERVER
 from tests.device.chains.agent.attachment.wire import offloaded_frame
-from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
 
 needs_bpf = pytest.mark.skipif(os.geteuid() != 0, reason="flow offload needs root")
@@ -31,13 +29,6 @@ FLOWS = [
     for source, target in ((CLIENT, SERVER), (CLIENT_6, VIP_6))
     for tag in (None, 7)
 ]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _prerequisites():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 def exchange(wire, rng, flow, *, sizes=(0, 1, 1401, 2800, 9001, 65_000), mss=0, may_end=True):

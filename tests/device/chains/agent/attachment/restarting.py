@@ -3,8 +3,8 @@
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance, ServiceTime
 from apps.chains.engine.nfs.directions import with_directions
-from tests.device.chains.agent.attachment.box import DENIED_PORT
-from tests.device.chains.agent.streams.bed import chain_with
+from tests.bed.inline import DENIED_PORT
+from tests.device.chains.agent.streams.inspecting import chain_with
 from tests.support.waiting import wait_until
 
 RULES = [{"action": "deny", "dst_port": DENIED_PORT}, {"src": "10.1.0.0/24"}]
@@ -27,13 +27,13 @@ def guarded_chain():
 
 def restart(box, number):
     """Return once both roles work again, with the process of each NF."""
-    box.stop(number, keeps_forwarders=True)
+    box.agent.stop(number, keeps_children=True)
     return come_back(box)
 
 
 def come_back(box):
     """Start the agent, and return as ``restart`` does."""
-    known = len(box.events("chains.server.state"))
+    known = len(box.agent.events("chains.server.state"))
     box.start()
-    states = wait_until(lambda: box.events("chains.server.state")[known:], "the server is back")
+    states = wait_until(lambda: box.agent.events("chains.server.state")[known:], "the server is back")
     return {name: one["pid"] for name, one in states[0]["nfs"].items()}

@@ -1,6 +1,5 @@
 """Several chains on one attachment point."""
 
-import json
 from pathlib import Path
 
 from apps.chains.engine.chain import Chain
@@ -8,9 +7,9 @@ from apps.chains.engine.plane.addresses import addresses_of
 from apps.chains.engine.plane.bulk import bulk_to_json
 from apps.chains.engine.plane.operators import operator_table_from_json
 from apps.chains.engine.plane.return_path import functions_back, return_number
-from tests.device.chains.agent.attachment.box import MACS, NO_CHAIN, ROLE, SERVER
-from tests.device.chains.agent.rack_chains import chain_of, in_sequence
-from tests.support.rack import SERVERS, Rack, Run
+from tests.bed.inline import ROLE, SERVER, SERVER_ROLE
+from tests.device.chains.agent.rack_chains import chain_of
+from tests.support.chain_specs import MACS, NO_CHAIN, SERVERS, Run, in_sequence, server_spec
 from tests.support.waiting import wait_until
 
 FIRST, SITE, SLICE = 6, 7, 8
@@ -38,12 +37,11 @@ class Stack:
             if nfs
         }
         self.epochs, self.trace, self._rules = dict.fromkeys(self.chains, 1), None, rules or {}
-        self._rack = Rack(None, Path())
-        box.want(self._server_spec(), "chains.server")
-        box.want(self._classifier_spec())
+        box.agent.want(SERVER_ROLE, self._server_spec())
+        box.agent.want(ROLE, self._classifier_spec())
         box.start()
         wait_until(
-            lambda: box.samples("chains.server") and len(self.counts("in")) == len(self._active()),
+            lambda: box.samples(SERVER_ROLE) and len(self.counts("in")) == len(self._active()),
             "the chains run",
         )
 
@@ -64,7 +62,7 @@ class Stack:
         ]
 
     def _server_spec(self):
-        return self._rack.server_spec(SERVERS[0], self._runs()) | {"fabric": "fabric1"}
+        return server_spec(SERVERS[0], self._runs()) | {"fabric": "fabric1"}
 
     def _classifier_spec(self):
         paths, addresses = [], []
@@ -106,28 +104,19 @@ class Stack:
 
     def apply(self):
         """Send the classifier its spec, and wait until it has accepted it."""
-        known, spec = len(self.box.states()), json.loads(json.dumps(self._classifier_spec()))
-
-        def is_applied():
-            if self.box.stored_spec() != spec:  # the agent also writes that file, after the previous change
-                self.box.want(spec)
-            return len(self.box.states()) > known
-
-        wait_until(is_applied, "it is applied")
+        self.box.agent.want(ROLE, self._classifier_spec())
+        self.box.agent.wait_applied()
 
     def nf_pid(self, path):
         """Return the process that runs a chain's NFs."""
         chain = self.chains[path]
 
         def reported():
-            pid = self.box.events("chains.server.state")[-1]["nfs"][f"{chain.name}/{chain.nfs[0].name}"][
-                "pid"
-            ]
+            pid = self.box.agent.state(SERVER_ROLE)["nfs"][f"{chain.name}/{chain.nfs[0].name}"]["pid"]
             if Path(f"/proc/{pid}").exists():
                 return pid
-            self.box.want(
-                self._server_spec(), "chains.server"
-            )  # it was replaced; a new revision reports the state
+            # it was replaced; a new revision reports the state
+            self.box.agent.want(SERVER_ROLE, self._server_spec())
             return None
 
         return wait_until(reported, "the NFs' process is known", every_s=0.5)

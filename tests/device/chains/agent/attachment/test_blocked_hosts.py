@@ -1,19 +1,18 @@
 """A WAN gateway's Block, for a host behind a chain's NAT."""
 
 import asyncio
+import os
 import select
 
 import pytest
 
 from apps.wan.agent.gateway import Gateway
-from nfvportal.datapath.linux.syscalls import inside_network
-from tests.device.chains.agent.attachment.box import ROUTER, SERVER, _socket, running_box
+from tests.bed.inline import ROUTER, SERVER, running_box, socket_to
+from tests.bed.network import ip
 from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
-from tests.device.chains.agent.attachment.offloading import _prerequisites as _prerequisites
 from tests.device.chains.agent.attachment.offloading import needs_bpf
 from tests.device.chains.agent.foreign_bed import with_tool
 from tests.device.chains.agent.rack_chains import chain_of
-from tests.device.in_namespace import ip
 from tests.support.waiting import wait_until
 from tests.unit.wan.agent.specs import Context
 
@@ -22,12 +21,13 @@ MAC, BURST_COUNT = "02:00:00:00:03:10", 300
 
 def passes(sender, receiver):
     """Send a burst, and return whether any of it arrives."""
+    payload = os.urandom(1000)  # the rest of an earlier burst may still arrive
     for _ in range(BURST_COUNT):
-        sender.send(bytes(1000))
+        sender.send(payload)
     arrived = []
-    while select.select([receiver], [], [], 0.05 if arrived else 0.5)[0]:
+    while select.select([receiver], [], [], 0.05 if payload in arrived else 0.5)[0]:
         arrived.append(receiver.recv(1000))
-    return bool(arrived)
+    return payload in arrived
 
 
 @with_tool("nft")
@@ -45,8 +45,7 @@ def test_a_block_ends_a_translated_stream_in_both_directions(tmp_path, offloads_
             assert (passes(server, client), passes(client, server)) == (False, False)
             box.transfer(ROUTER, 1000)
             await gateway.apply({"pairs": []})
-            assert passes(client, server)
-            assert passes(server, client)
+            wait_until(lambda: passes(client, server) and passes(server, client), "the stream runs again")
         finally:
             await gateway.withdraw()
             await gateway.close()
@@ -56,11 +55,10 @@ def test_a_block_ends_a_translated_stream_in_both_directions(tmp_path, offloads_
         return has_passed and (not offloads_flows or all(box.samples()["offloaded_flows"]))
 
     with running_box(tmp_path, is_router=True) as box:
-        with inside_network(box.client):
-            ip(f"link set eth0 address {MAC}")
+        ip(box.client, f"link set eth0 address {MAC}")
         box.deploy(chain_of(NAT), offloads_flows=offloads_flows)
         box.wait_passes()
-        with _socket(box.client, SERVER) as client, _socket(box.server, SERVER) as server:
+        with socket_to(box.client, SERVER) as client, socket_to(box.server, SERVER) as server:
             server.bind((SERVER, 0))
             client.connect(server.getsockname())
             client.send(b"x")

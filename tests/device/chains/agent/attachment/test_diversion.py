@@ -1,30 +1,12 @@
 """No packet of a routed attachment point passes without its chain, whatever else the kernel does with it."""
 
-import pytest
-
 from apps.chains.agent.classifier.attachment.rules import TABLE
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.lab.bring_up import require_tools
-from tests.device.chains.agent.attachment.box import (
-    CLIENT,
-    CLIENT_6,
-    DENIED_PORT,
-    SERVER,
-    SERVER_6,
-    running_box,
-)
+from tests.bed.inline import CLIENT, CLIENT_6, DENIED_PORT, ROLE, SERVER, SERVER_6, running_box
 from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC, nft
 from tests.device.chains.agent.rack_chains import chain_of
 from tests.device.in_namespace import in_namespace, ip
-from tests.support.rack import loops_ensure
 from tests.support.waiting import wait_until
-
-
-@pytest.fixture(scope="module", autouse=True)
-def kernels():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 def tc(words):
@@ -38,7 +20,7 @@ def shape(interface):
 
 
 def wait_error(box, text):
-    wait_until(lambda: text in box.states()[-1]["attachment"]["error"], f"it reports: {text}")
+    wait_until(lambda: text in box.agent.state(ROLE)["attachment"]["error"], f"it reports: {text}")
 
 
 @in_namespace
@@ -50,7 +32,7 @@ def test_shaped_downloads_pass_the_chain_and_are_dropped_without_the_diversion(t
         assert (box.transfer(), box.transfer(SERVER_6)) == (PUBLIC, CLIENT_6)
         assert box.arrivals(CLIENT, is_inbound=True) == box.arrivals(CLIENT_6, is_inbound=True) == []
         assert "packets 0 " in nft(f"list counters table inet {TABLE}")
-        box.stop()
+        box.agent.stop()
         nft(f"flush chain netdev {TABLE} to_lan")
         assert box.arrivals(CLIENT, is_inbound=True) == []
         assert "packets 0 " not in nft(f"list counters table inet {TABLE}")

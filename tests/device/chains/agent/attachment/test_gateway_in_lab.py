@@ -7,10 +7,11 @@ from functools import partial
 from pathlib import Path
 
 from apps.chains.engine.plane.compile import CLASSIFIER
-from tests.device.chains.agent.attachment.box import DENIED_PORT, OPEN_PORT, ROLE, specs_of
+from tests.bed.inline import DENIED_PORT, OPEN_PORT, ROLE
+from tests.bed.rack import loops_ensure
 from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.device.wan.agent.branch import running_branch
-from tests.support.rack import MACS, loops_ensure
+from tests.support.chain_specs import MACS, specs_of
 from tests.support.waiting import PATIENCE_S, wait_until
 
 HQ, SIZE_BYTES = "10.2.0.10", 5_000_000
@@ -35,7 +36,7 @@ def test_a_transfer_is_filtered_through_a_failover(tmp_path: Path) -> None:
         branch.output("gw-a", f"ip link set fabric1 address {MACS[ONE]} up")
         server, classifier = specs_of(chain_of(("firewall", "firewall", {"rules": RULES})), "gw-a")
         for role, spec in (("chains.server", server), (ROLE, classifier | {"mode": "routed", "egress": ""})):
-            branch.tell("gw-a", role, spec, 1)
+            branch.journals["gw-a"].want(role, spec)
             wait_until(lambda name=f"{role}.state": branch.journals["gw-a"].news(name), role)  # type: ignore[misc]
         states = partial(branch.journals["gw-a"].news, f"{ROLE}.state")
         wait_until(lambda: "attachment" in states()[-1], "the chain is attached")

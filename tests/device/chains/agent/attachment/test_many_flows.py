@@ -10,22 +10,17 @@ import pytest
 
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
-from tests.device.chains.agent.attachment.box import running_box
+from tests.bed.inline import SERVER_ROLE, running_box
 from tests.device.chains.agent.attachment.inline_chain import NAT
-from tests.device.chains.agent.attachment.offloading import (
-    FIREWALL,
-    FLOWS,
-    _prerequisites,  # noqa: F401
-    keep_busy,
-    needs_bpf,
-    offload,
-)
+from tests.device.chains.agent.attachment.offloading import FIREWALL, FLOWS, keep_busy, needs_bpf, offload
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.rack_chains import chain_of
 from tests.device.in_namespace import in_namespace
+from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
 pytestmark = needs_bpf
+FLOW_COUNT = repetitions(6, long=20)
 
 
 @in_namespace
@@ -33,9 +28,9 @@ def test_a_flow_that_never_pauses_moves_without_reordering(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(chain := chain_of(FIREWALL, NAT))
         wire, found = Wire(box, chain), defaultdict(list)
-        (server,) = {nf["pid"] for nf in box.events("chains.server.state")[-1]["nfs"].values()}
+        (server,) = {nf["pid"] for nf in box.agent.state(SERVER_ROLE)["nfs"].values()}
         os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})  # a veth keeps the order of one CPU only
-        for port in range(1, 21):
+        for port in range(1, FLOW_COUNT + 1):
             frames = [
                 build_frame(replace(FLOWS[4], src_port=port, payload=n.to_bytes(4))) for n in range(2500)
             ]
@@ -49,7 +44,7 @@ def test_a_flow_that_never_pauses_moves_without_reordering(tmp_path):
             wire.found[0].clear()
         jumps = {port: [two for two in pairwise(one) if two[1] != two[0] + 1] for port, one in found.items()}
         assert not any(jumps.values()), {port: pairs[:5] for port, pairs in jumps.items() if pairs}
-        wait_until(lambda: sum(box.samples()["offloaded"]) > 10_000, "many have skipped the chain")
+        wait_until(lambda: sum(box.samples()["offloaded"]) > 500 * FLOW_COUNT, "many have skipped the chain")
 
 
 @pytest.mark.parametrize(("flows_max", "offloaded"), [(65_536, 4000), (4096, 3154)])

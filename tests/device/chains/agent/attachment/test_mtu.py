@@ -7,16 +7,12 @@ from pathlib import Path
 import pytest
 
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import inside_network
-from tests.device.chains.agent.attachment.box import SERVER, SERVER_6, running_box
-from tests.device.chains.agent.attachment.offloading import (
-    FIREWALL,  # a fixture
-    FLOWS,  # a fixture
-    _prerequisites,  # noqa: F401  # a fixture
-)
+from tests.bed.inline import SERVER, SERVER_6, running_box, set_fabric_mtu
+from tests.bed.network import HERE, at, ip
+from tests.device.chains.agent.attachment.offloading import FIREWALL, FLOWS
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.rack_chains import chain_of
-from tests.device.in_namespace import in_namespace, ip
+from tests.device.in_namespace import in_namespace
 from tests.support.waiting import wait_until
 
 
@@ -35,9 +31,8 @@ def test_rings_are_replaced_when_the_mtu_outgrows_their_slots(tmp_path):
         assert ring_sizes_mb(pid) == [6, 29, 29]
 
         for host, name, sizes_mb in ((box.client, "lan0", [6, 29, 37]), (box.server, "wan0", [6, 37, 37])):
-            ip(f"link set {name} mtu 2000")
-            with inside_network(host):
-                ip("link set eth0 mtu 2000")
+            ip(HERE, f"link set {name} mtu 2000")
+            ip(host, "link set eth0 mtu 2000")
             wait_until(
                 lambda sizes_mb=sizes_mb: ring_sizes_mb(pid) == sizes_mb, "only the new ring is mapped"
             )
@@ -62,15 +57,13 @@ def test_rings_are_replaced_when_the_mtu_outgrows_their_slots(tmp_path):
 @in_namespace
 def test_hosts_with_jumbo_frames_learn_the_mtu_of_the_fabric(tmp_path, is_router, mtu):
     with running_box(tmp_path, is_router=is_router) as box:
-        for name in ("fabric0", "fabric1"):
-            ip(f"link set {name} mtu 1600")
+        set_fabric_mtu(1600)
         for host, name in ((box.client, "lan0"), (box.server, "wan0")):
-            ip(f"link set {name} mtu {mtu}")
-            with inside_network(host):
-                ip(f"link set eth0 mtu {mtu}")
+            ip(HERE, f"link set {name} mtu {mtu}")
+            ip(host, f"link set eth0 mtu {mtu}")
         box.deploy(chain_of(("ids", "ids", {"signatures": [{"name": "marker", "pattern": "no-such-text"}]})))
         box.wait_passes()
         for target in (SERVER, SERVER_6):
             box.transfer(target, 1_000_000)
-            with inside_network(box.client):
+            with at(box.client):
                 assert " mtu 1562" in run_command(["ip", "route", "get", target])

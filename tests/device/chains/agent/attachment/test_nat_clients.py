@@ -3,28 +3,16 @@
 import socket
 from contextlib import ExitStack
 
-import pytest
-
 from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.protocols import UDP
-from nfvportal.datapath.linux.syscalls import inside_network
-from nfvportal.lab.bring_up import require_tools
-from tests.device.chains.agent.attachment.box import CLIENT, SERVER, _socket, running_box
+from tests.bed.inline import CLIENT, SERVER, running_box, socket_to
+from tests.bed.network import at, ip
 from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
 from tests.device.chains.agent.foreign_bed import with_tool
 from tests.device.chains.agent.rack_chains import chain_of
-from tests.device.in_namespace import ip
-from tests.support.rack import loops_ensure
 
 NEIGHBOUR, PORT = "10.1.0.11", 4000
 RULES = [{"action": "deny", "proto": "udp", "dst_port": 137}, {"action": "allow", "src": "10.1.0.0/24"}]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _prerequisites():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 def fragments(port, payload):
@@ -33,21 +21,24 @@ def fragments(port, payload):
     whole = build_frame(FrameParts(*ends, UDP, payload, port, PORT, ip_id=7))[14:]
     starts = range(0, len(whole) - 20, 1200)
     return [
-        whole[:6] + ((at != starts[-1]) << 13 | at // 8).to_bytes(2) + whole[8:20] + whole[20 + at :][:1200]
-        for at in starts
+        whole[:6]
+        + ((start != starts[-1]) << 13 | start // 8).to_bytes(2)
+        + whole[8:20]
+        + whole[20 + at :][:1200]
+        for start in starts
     ]
 
 
 @with_tool("nft")
 def test_hosts_reach_their_public_ports_and_fragments_may_be_reordered(tmp_path):
     with running_box(tmp_path, is_router=True) as box, ExitStack() as stack:
-        with inside_network(box.client):
-            ip(f"address add {NEIGHBOUR}/24 dev eth0")
+        with at(box.client):
+            ip(box.client, f"address add {NEIGHBOUR}/24 dev eth0")
             raw = stack.enter_context(socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_RAW))
         box.deploy(chain_of(("firewall", "firewall", {"default": "deny", "rules": RULES}), NAT))
         box.wait_passes()
         server, one, other = (
-            stack.enter_context(_socket(at, SERVER)) for at in (box.server, box.client, box.client)
+            stack.enter_context(socket_to(host, SERVER)) for host in (box.server, box.client, box.client)
         )
         server.bind((SERVER, PORT))
         public = {}

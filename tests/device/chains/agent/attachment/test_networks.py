@@ -1,22 +1,11 @@
 """A routed attachment point with several LAN interfaces, or with a standby."""
 
-import pytest
-
 from apps.chains.agent.classifier.attachment.public_addresses import public_addresses_ensure
 from apps.chains.agent.classifier.attachment.spec import Attachment
-from nfvportal.lab.bring_up import require_tools
-from tests.device.chains.agent.attachment.box import CLIENT_6, DENIED_PORT, SERVER, SERVER_6, running_box
+from tests.bed.inline import CLIENT_6, DENIED_PORT, ROLE, SERVER, SERVER_6, running_box
 from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC
 from tests.device.chains.agent.rack_chains import chain_of
 from tests.device.in_namespace import in_namespace, ip
-from tests.support.rack import loops_ensure
-
-
-@pytest.fixture(scope="module", autouse=True)
-def kernels():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 @in_namespace
@@ -26,9 +15,11 @@ def test_a_further_interface_is_blocked_until_attached_and_then_filtered_and_tra
         ip("link set first-peer up")
         box.deploy(chain_of(FIREWALL, NAT), waits_for_samples=False)
         ip("link delete lan0")
-        box.want(box.stored_spec() | {"ingress": "first", "other_ingress": ["lan0"]})
+        box.agent.want(
+            ROLE, box.agent.desired[ROLE]["spec"] | {"ingress": "first", "other_ingress": ["lan0"]}
+        )
         box.wait_for(ingress="first", error="lan0 does not exist")
-        box.stop()
+        box.agent.stop()
         box.plug("lan0")
         assert box.arrivals(SERVER) == box.arrivals(SERVER_6) == []
         box.start()

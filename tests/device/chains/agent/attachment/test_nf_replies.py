@@ -2,7 +2,6 @@
 
 import errno
 import shutil
-import socket
 import subprocess
 import sys
 import tomllib
@@ -18,39 +17,23 @@ from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.packets.replies import REJECTION, reply_frame
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.profiles import ActionProfile, Flag
-from nfvportal.datapath.linux.syscalls import inside_network
-from nfvportal.lab.bring_up import require_tools
 from tests import CHECKOUT
-from tests.device.chains.agent.attachment.box import (
-    CLIENT,
-    CLIENT_6,
-    DENIED_PORT,
-    SERVER,
-    SERVER_6,
-    _socket,
-    running_box,
-)
+from tests.bed.inline import CLIENT, CLIENT_6, DENIED_PORT, SERVER, SERVER_6, running_box, socket_to
+from tests.bed.network import at
 from tests.device.chains.agent.attachment.inline_chain import NAT
 from tests.device.chains.agent.attachment.offloading import FLOWS, MONITOR
 from tests.device.chains.agent.attachment.stacked_chains import SITE, SLICE, Stack
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.rack_chains import chain_of
 from tests.device.in_namespace import in_namespace
+from tests.support.chain_specs import SERVERS
 from tests.support.nf_packages import Environment
-from tests.support.rack import SERVERS, loops_ensure
 from tests.support.waiting import wait_until
 
 EXAMPLE = CHECKOUT / "examples/dns_filter"
 TCP_4, UDP_4 = FLOWS[0], FLOWS[4]
 VIP = "192.0.2.80"
 BALANCER = ("balancer", "load_balancer", {"vip": VIP, "backends": [{"address": SERVER}]})
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _prerequisites():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 def firewall(name, action, *ports):
@@ -60,7 +43,7 @@ def firewall(name, action, *ports):
 
 def errors_of(host, target):
     """Return the errors that a TCP and a UDP socket get for the denied port."""
-    with _socket(host, target, socket.SOCK_STREAM) as stream, _socket(host, target) as datagrams:
+    with socket_to(host, target, "tcp") as stream, socket_to(host, target) as datagrams:
         datagrams.connect((target, DENIED_PORT))
         datagrams.send(b"hello")
         with pytest.raises(OSError, match="Errno") as raised:
@@ -149,7 +132,7 @@ def install_example(environment):
 
 
 def dig(box, server, *arguments):
-    with inside_network(box.client):
+    with at(box.client):
         command = ["dig", "-r", f"@{server}", "+tries=1", "+time=20", *arguments]
         return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
@@ -170,11 +153,11 @@ def test_the_example_dns_filter_replies_nxdomain_to_dig(tmp_path):
             assert "warning" not in output.lower()
         # The query passes, and the server has no resolver.
         assert "connection refused" in dig(box, SERVER, "notads.example")
-        with _socket(box.server, SERVER, socket.SOCK_STREAM) as listener:
+        with socket_to(box.server, SERVER, "tcp") as listener:
             listener.bind((SERVER, 53))
             listener.listen()
             assert "connection reset" in dig(box, SERVER, "+tcp", "ads.example")
-        wait_until(lambda: len(box.events("chains.nf_event")) == 3, "each blocked query is an event")
-        assert [(one["name"], one["details"]) for one in box.events("chains.nf_event")] == [
+        wait_until(lambda: len(box.agent.events("chains.nf_event")) == 3, "each blocked query is an event")
+        assert [(one["name"], one["details"]) for one in box.agent.events("chains.nf_event")] == [
             ("blocked", {"domain": domain}) for domain in ("tracker.ads.example",) * 2 + ("ads.example",)
         ]

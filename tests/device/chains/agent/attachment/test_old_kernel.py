@@ -9,33 +9,16 @@ from pathlib import Path
 import pytest
 
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.datapath.plane.packet_socket import enlarge_buffers
-from nfvportal.lab.bring_up import require_tools
-from tests.device.chains.agent.attachment.box import (
-    DENIED_PORT,
-    OPEN_PORT,
-    SERVER,
-    SERVER_6,
-    Box,
-    running_box,
-)
+from tests.bed.bridge import on_one_processor
+from tests.bed.inline import DENIED_PORT, OPEN_PORT, ROLE, SERVER, SERVER_6, Box, running_box, socket_to
 from tests.device.chains.agent.attachment.inline_chain import FIREWALL, NAT, PUBLIC, machine
 from tests.device.chains.agent.rack_chains import chain_of
-from tests.device.chains.agent.switch_bed import on_one_processor
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.old_kernel import UDP_SEGMENT, refuse_new_features
-from tests.support.rack import loops_ensure
-from tests.support.waiting import PATIENCE_S, wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="BPF needs root")]
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _prerequisites() -> None:
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 def tc(commands: str) -> str:
@@ -44,24 +27,19 @@ def tc(commands: str) -> str:
 
 def check_offloaded_udp(box: Box, target: str) -> None:
     """Send offloaded and single datagrams in turn. Each must arrive once and in order, and none at a denied port."""
-    family = socket.AF_INET6 if ":" in target else socket.AF_INET
-    with inside_network(box.client):
-        sender = socket.socket(family, socket.SOCK_DGRAM)
-    with inside_network(box.server):
-        allowed, denied = (socket.socket(family, socket.SOCK_DGRAM) for _ in range(2))
+    sender, allowed, denied = (socket_to(host, target) for host in (box.client, box.server, box.server))
     offloaded = [(socket.SOL_UDP, UDP_SEGMENT, struct.pack("=H", 1200))]
     # A veth keeps the order only of what one CPU sends.
     with sender, allowed, denied, on_one_processor():
         allowed.bind(("", OPEN_PORT))
         denied.bind(("", DENIED_PORT))
         enlarge_buffers(allowed)
-        allowed.settimeout(PATIENCE_S)
         sender.sendmsg([bytes(3000)], offloaded, 0, (target, DENIED_PORT))
         expected = []
         for size in (1201, 100, 60_000, 100, 2400, 100):
             data = os.urandom(size)
             sender.sendmsg([data], offloaded, 0, (target, OPEN_PORT))
-            expected += [data[at : at + 1200] for at in range(0, size, 1200)]
+            expected += [data[start : start + 1200] for start in range(0, size, 1200)]
         assert [allowed.recv(2000) for _ in expected] == expected
         for each in (allowed, denied):
             each.setblocking(False)
@@ -93,16 +71,16 @@ def test_flows_and_udp_are_offloaded_and_nothing_is_left(tmp_path: Path, is_rout
             check_offloaded_udp(box, target)
         wait_offloaded(box)
 
-        box.stop(signal.SIGKILL)
+        box.agent.stop(signal.SIGKILL)
         wait_until(lambda: not box.arrivals(SERVER), "the forwarder has ended")
         assert tc(f"filter show dev {side} ingress").count("nfvportal") == 1
         box.start()
         box.wait_passes()
         assert tc(f"filter show dev {side} ingress").count("nfvportal") == 1
 
-        box.stop(signal.SIGKILL)
-        box.want(None)
-        box.start(waits=False)
+        box.agent.stop(signal.SIGKILL)
+        box.agent.want(ROLE, None)
+        box.agent.start()
         wait_until(lambda: (machine(), tc("qdisc show dev wan0 ingress")) == before, "all is removed")
 
 
@@ -118,7 +96,7 @@ def test_udp_is_segmented_without_flow_offload_and_repaired(tmp_path: Path) -> N
             wait_until(lambda pair=pair: is_renewed(pair), "the forwarder has repaired it")
             box.wait_passes()
             check_offloaded_udp(box, SERVER)
-        assert box.states()[-1]["flow_offload"] == {"is_active": False, "error": ""}
+        assert box.agent.state(ROLE)["flow_offload"] == {"is_active": False, "error": ""}
 
 
 def is_renewed(old_index: str) -> bool:

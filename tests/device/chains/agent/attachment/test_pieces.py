@@ -7,20 +7,15 @@ import pytest
 
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.programs.rule_text import release_rules
-from tests.device.chains.agent.attachment.box import running_box
+from tests.bed.inline import running_box
 from tests.device.chains.agent.attachment.inline_chain import NAT
-from tests.device.chains.agent.attachment.offloading import (
-    FLOWS,
-    MONITOR,
-    _prerequisites,  # noqa: F401
-    needs_bpf,
-)
+from tests.device.chains.agent.attachment.offloading import FLOWS, MONITOR, needs_bpf
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.foreign_bed import Bed, with_tool
 from tests.device.chains.agent.programs.program_chain import program_chain
 from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.device.in_namespace import in_namespace
-from tests.support.examples import examples
+from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 from tests.unit.chains.agent.programs.traffic import ACK, SYN, tls_flights
 
@@ -45,7 +40,7 @@ def test_signatures_anywhere_in_long_frames(tmp_path, nfs, root):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(chain := chain_of(*nfs), root=root)
         wire, rng, segments = Wire(box, chain), random.Random(5), 0
-        for port in range(1, 150 + examples(1500)):
+        for port in range(1, repetitions(200, long=1650)):
             stream = bytearray(rng.randbytes(rng.choice((3000, 30_000, 120_000))))
             mss, split = rng.choice((300, 536, 1400, 1440)), rng.randrange(1, min(len(stream), 60_000))
             for word in rng.sample(sorted(WORDS.values()), rng.randrange(4)):
@@ -58,8 +53,7 @@ def test_signatures_anywhere_in_long_frames(tmp_path, nfs, root):
                 segments += -(-len(stream[at:end]) // mss)
             wire.send(replace(flow, src_port=60_000))
             wire.check()
-        known = box.samples()["at_s"][0]
-        counts = wait_until(lambda: (now := box.samples())["at_s"][0] > known + 1.5 and now, "counters")
+        counts = box.next_samples()
         blocked = sum(nf.counters["blocked"] for nf in wire.nfs)
         assert sum(counts["dropped"]) == blocked > 0
         assert sum(counts["processed"]) < segments / 1.5
@@ -127,8 +121,8 @@ def test_suricata_gets_the_segments_of_long_frames(tmp_path):
             for payload in payloads:
                 talk.send(payload)
         Talk(wire, 99)
-        wait_until(lambda: len(box.events("chains.nf_alert")) == 3, "three alerts")
-        assert alerts(box.events("chains.nf_alert")) == alerts(wire.bed.alerts(3))
+        wait_until(lambda: len(box.agent.events("chains.nf_alert")) == 3, "three alerts")
+        assert alerts(box.agent.events("chains.nf_alert")) == alerts(wire.bed.alerts(3))
 
 
 @needs_bpf
@@ -155,7 +149,7 @@ def test_released_flows_equal_a_suricata_that_bypasses_them(tmp_path):
             box.deploy(chain)  # takes them back
         assert sum(box.samples()["offloaded"]) > 0
         found = [one for one in wire.bed.told("nf_alert") if len(one["rule_id"]) == 1]
-        assert alerts(box.events("chains.nf_alert")) == alerts(found)
+        assert alerts(box.agent.events("chains.nf_alert")) == alerts(found)
         assert [one["rule_id"] for one in found] == ["3", "1"]
 
         wait_until(are_offloaded, "both downloads are in the kernel")

@@ -14,27 +14,29 @@ from nfvportal.agent import uninstall as uninstalling
 from nfvportal.agent.service import Service
 from nfvportal.datapath.linux.detached import socket_address
 from nfvportal.datapath.linux.nftables import nft
-from nfvportal.datapath.linux.syscalls import inside_network
-from tests.device.chains.agent.attachment.box import (
+from tests.bed.inline import (
     CLIENT,
     CLIENT_6,
     DENIED_PORT,
+    ROLE,
     SERVER,
     SERVER_6,
-    SERVERS,
+    SERVER_ROLE,
     UPLINK,
     running_box,
 )
+from tests.bed.network import at
 from tests.device.chains.agent.attachment.restarting import RULES, come_back, guarded_chain, nf, restart
 from tests.device.in_namespace import in_namespace, ip
+from tests.support.chain_specs import SERVERS
 from tests.support.split_marker import needs_suricata
 from tests.support.waiting import PATIENCE_S, wait_until
 
 
 def connect(box, stack):
-    with inside_network(box.server):
+    with at(box.server):
         listener = stack.enter_context(socket.create_server(("", 0)))
-    with inside_network(box.client):
+    with at(box.client):
         client = stack.enter_context(
             socket.create_connection((SERVER, listener.getsockname()[1]), PATIENCE_S)
         )
@@ -53,7 +55,7 @@ def test_waiting_clients_get_their_data_after_each_kind_of_restart(tmp_path):
         box.deploy(guarded_chain())
         box.wait_passes()
         client, server = connect(box, stack)
-        pids = {name: one["pid"] for name, one in box.events("chains.server.state")[-1]["nfs"].items()}
+        pids = {name: one["pid"] for name, one in box.agent.state(SERVER_ROLE)["nfs"].items()}
         for how, number in {
             "restart": signal.SIGTERM,
             "crash": signal.SIGKILL,
@@ -63,20 +65,20 @@ def test_waiting_clients_get_their_data_after_each_kind_of_restart(tmp_path):
             if how == "update":
                 box.outdate_forwarders()
             before, classifiers = pids, box.classifiers()
-            box.stop(number, keeps_forwarders=True)
+            box.agent.stop(number, keeps_children=True)
             if how != "stop":
                 check_traffic("without an agent")
                 connect(box, stack)
             if how == "update":  # the new agent crashes while both versions of the forwarders run
-                box.start(waits=False)
+                box.agent.start()
                 wait_until(lambda: len(box.classifiers()) == 2, "a successor starts")
-                box.stop(signal.SIGKILL, keeps_forwarders=True)
+                box.agent.stop(signal.SIGKILL, keeps_children=True)
                 check_traffic("without the new agent")
             pids = come_back(box)
             is_adopted = how in ("restart", "crash")
             assert [pids == before, box.classifiers() == classifiers] == [is_adopted] * 2, how
             check_traffic(how)
-        assert box.events("chains.nf_restarted") == box.events("chains.forwarder_restarted") == []
+        assert box.agent.events("chains.nf_restarted") == box.agent.events("chains.forwarder_restarted") == []
 
 
 @in_namespace
@@ -90,11 +92,11 @@ def test_a_parallel_chain_works_after_a_crash_that_its_server_has_outlived(tmp_p
             offloads_flows=False,
         )
         box.wait_passes()
-        with inside_network(box.client), socket.socket(type=socket.SOCK_DGRAM) as sender:
+        with at(box.client), socket.socket(type=socket.SOCK_DGRAM) as sender:
             for _ in range(5000):  # the merge sees more ids than the last step can use up
                 sender.sendto(b"", (SERVER, DENIED_PORT))
         box.wait_passes()
-        box.agent.send_signal(signal.SIGSTOP)
+        box.agent.process.send_signal(signal.SIGSTOP)
         os.kill(box.forwarder_pid(), signal.SIGKILL)
         restart(box, signal.SIGKILL)
         assert any(box.arrivals(SERVER) for _ in range(200))
@@ -104,11 +106,11 @@ def test_a_parallel_chain_works_after_a_crash_that_its_server_has_outlived(tmp_p
 def test_a_restart_or_crash_does_not_open_the_bypass_but_a_stop_or_a_hung_forwarder_does(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(Chain("edge", (nf("firewall", rules=RULES),), 1000))
-        box.want(box.stored_spec() | {"on_failure": "open"})
+        box.agent.want(ROLE, box.agent.desired[ROLE]["spec"] | {"on_failure": "open"})
         box.wait_for(is_bypass_armed=True, is_bypassing=False)
         (forwarder,) = box.classifiers()
         for number in (signal.SIGTERM, signal.SIGKILL):
-            box.stop(number, keeps_forwarders=True)
+            box.agent.stop(number, keeps_children=True)
             box.wait_passes()
             assert not any(box.arrivals(SERVER, DENIED_PORT) for _ in range(20))  # outlasts a lease
             if number == signal.SIGKILL:
@@ -119,7 +121,7 @@ def test_a_restart_or_crash_does_not_open_the_bypass_but_a_stop_or_a_hung_forwar
             box.start()
             box.wait_for(is_bypass_armed=True, is_bypassing=False)
         assert box.classifiers() == [forwarder]
-        box.stop(signal.SIGINT, keeps_forwarders=True)
+        box.agent.stop(signal.SIGINT, keeps_children=True)
         box.wait_passes(SERVER, DENIED_PORT)
 
 
@@ -127,7 +129,7 @@ def test_a_restart_or_crash_does_not_open_the_bypass_but_a_stop_or_a_hung_forwar
 def test_nothing_is_orphaned_after_a_crash(tmp_path, monkeypatch):
     def crash():
         box.deploy(Chain("edge", (nf("firewall", rules=RULES),), 1000))
-        box.stop(signal.SIGKILL, keeps_forwarders=True)
+        box.agent.stop(signal.SIGKILL, keeps_children=True)
         box.wait_passes()
         assert box.classifiers()
 
@@ -149,10 +151,10 @@ def test_nothing_is_orphaned_after_a_crash(tmp_path, monkeypatch):
         assert box.arrivals(SERVER) == box.arrivals(SERVER, DENIED_PORT) == []
 
         crash()
-        for role in ("chains.classifier", "chains.server"):
-            box.want(None, role)
-        box.start(waits=False)
-        box.wait_withdrawn()
+        for role in (ROLE, SERVER_ROLE):
+            box.agent.want(role, None)
+        box.agent.start()
+        box.agent.withdraw(ROLE, SERVER_ROLE)
         wait_ended()
 
         crash()
@@ -176,7 +178,7 @@ def test_tshark_reads_the_bytes_of_both_directions_from_ipfix(tmp_path):
             box.wait_passes(server)
             ends = []
             for host, address in ((box.client, client), (box.server, server)):
-                with inside_network(host):
+                with at(host):
                     ends.append(stack.enter_context(socket.socket(family, socket.SOCK_DGRAM)))
                 ends[-1].bind((address, 7000))
                 ends[-1].settimeout(PATIENCE_S)

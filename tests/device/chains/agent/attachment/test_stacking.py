@@ -16,8 +16,7 @@ from apps.chains.engine.nfs.registry import MAKERS, make_nf
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.return_path import functions_back, return_number
-from nfvportal.lab.bring_up import require_tools
-from tests.device.chains.agent.attachment.box import DENIED_PORT, SERVER, running_box
+from tests.bed.inline import DENIED_PORT, SERVER, running_box
 from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC
 from tests.device.chains.agent.attachment.offloading import (
     FIREWALL,
@@ -34,18 +33,11 @@ from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.foreign_bed import with_tool
 from tests.device.chains.agent.programs.program_chain import program_chain, rule
 from tests.device.in_namespace import in_namespace
-from tests.support.rack import loops_ensure
+from tests.support.examples import repetitions
 from tests.support.waiting import wait_until
 
 TCP_4, TCP_6, UDP_4 = FLOWS[0], FLOWS[2], FLOWS[4]
 GUARD = ("guard", "firewall", {"default": "allow", "rules": [{"action": "deny", "dst_port": 24}]})
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _prerequisites():
-    if reason := require_tools():
-        pytest.skip(reason)
-    loops_ensure()
 
 
 class StackedWire(Wire):
@@ -97,12 +89,14 @@ def test_frames_equal_the_chains_in_sequence(tmp_path, first, site, stacked):
             wire.send(replace(TCP_4, dst_port=port, payload=bytes(size)), mss=1400)
         assert wire.expected == ([], [])
         wire.send(replace(TCP_4, src_port=9, payload=bytes(3000) + MARKER), mss=1400)
-        for number in range(150):
+        for number in range(repetitions(50, long=150)):
             exchange(wire, rng, rng.choice((TCP_4, TCP_6, UDP_4)))
             if number % 10 == 0:
                 send_fragments(wire, replace(UDP_4, dst_port=23), 3 * number)
                 send_fragments(wire, UDP_4, 3 * number + 1)
-                send_fragments(wire, wire.reply_to(UDP_4), 3 * number + 2, side=1)
+                reply = wire.reply_to(UDP_4)
+                wire.check()  # the NAT has no mapping for the reply until the flow's first request has passed
+                send_fragments(wire, reply, 3 * number + 2, side=1)
                 wire.send_frame(build_frame(replace(TCP_4, options=b"\1\1\1\0")))
                 wire.check()
         inbound = replace(UDP_4, src=UDP_4.dst, dst=UDP_4.src)
@@ -194,7 +188,7 @@ def test_a_traced_chain_gets_long_frames_from_the_slow_path(tmp_path):
         stack.apply()
         for _ in range(3):
             exchange(wire, random.Random(1), TCP_4, sizes=(9001,))
-        wait_until(lambda: len(box.events("chains.trace")) == 3, "three packets are traced")
+        wait_until(lambda: len(box.agent.events("chains.trace")) == 3, "three packets are traced")
 
 
 @in_namespace

@@ -8,10 +8,11 @@ from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.engine.plane.return_path import functions_back
-from nfvportal.datapath.linux.syscalls import inside_network, offloads_off
+from nfvportal.datapath.linux.syscalls import offloads_off
 from nfvportal.datapath.plane.offloads import HEADER, NEEDS_CHECKSUM, Offload
 from nfvportal.datapath.plane.packet_ring import SOL_PACKET
 from nfvportal.datapath.plane.packet_socket import PacketSocket, enlarge_buffers
+from tests.bed.network import at
 from tests.support.waiting import wait_until
 
 PACKET_VNET_HDR = 15
@@ -38,7 +39,7 @@ class Wire:
         for host, name in ((box.client, "lan0"), (box.server, "wan0")):
             if segments:
                 offloads_off(name)
-            with inside_network(host):
+            with at(host):
                 self._receivers.insert(0, PacketSocket("eth0"))
                 sender = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
                 sender.setsockopt(SOL_PACKET, PACKET_VNET_HDR, 1)
@@ -57,13 +58,13 @@ class Wire:
             self.send_frame(build_frame(parts), side)
             return
         self.send_unchecked(*offloaded_frame(parts, mss), side=side)
-        for number, at in enumerate(range(0, len(parts.payload), mss)):
+        for number, start in enumerate(range(0, len(parts.payload), mss)):
             segment = replace(
                 parts,
-                payload=parts.payload[at : at + mss],
-                seq=(parts.seq + at) % 2**32,
+                payload=parts.payload[start : start + mss],
+                seq=(parts.seq + start) % 2**32,
                 ip_id=(parts.ip_id + number) % 2**16,
-                tcp_flags=parts.tcp_flags & (0xFF if at + mss >= len(parts.payload) else ~0x09),
+                tcp_flags=parts.tcp_flags & (0xFF if start + mss >= len(parts.payload) else ~0x09),
             )
             self._expect(build_frame(segment), side)
 

@@ -6,13 +6,11 @@ from dataclasses import replace
 import pytest
 
 from apps.chains.engine.streams.profile import with_reassembly
-from nfvportal.datapath.linux.syscalls import inside_network
-from tests.device.chains.agent.attachment.box import OPEN_PORT, SERVER, SERVER_6, running_box
+from tests.bed.inline import OPEN_PORT, SERVER, SERVER_6, running_box
+from tests.bed.network import HERE, at, ip
 from tests.device.chains.agent.attachment.offloading import needs_bpf
 from tests.device.chains.agent.foreign_bed import with_tool
 from tests.device.chains.agent.programs.program_chain import program_chain, rule
-from tests.device.in_namespace import ip
-from tests.support.rack import loops_ensure
 from tests.support.waiting import PATIENCE_S, wait_until
 
 CHAIN = program_chain(
@@ -27,9 +25,9 @@ MPTCP_AWARE = replace(
 
 def check_datagrams(box, size_bytes, port):
     """Of a datagram with the IPS's signature at its end and one with the IDS's, only the second arrives."""
-    with inside_network(box.server):
+    with at(box.server):
         receiver = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-    with inside_network(box.client):
+    with at(box.client):
         sender = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     with receiver, sender:
         receiver.bind(("", port))
@@ -40,7 +38,7 @@ def check_datagrams(box, size_bytes, port):
         assert [receiver.recv(65_536) for _ in range(2)] == [seen, seen]
 
     def alerted():
-        return {one["rule_id"] for one in box.events("chains.nf_alert") if one.get("dst_port") == port}
+        return {one["rule_id"] for one in box.agent.events("chains.nf_alert") if one.get("dst_port") == port}
 
     wait_until(lambda: alerted() == {"1", "2"}, "both report their signature")
 
@@ -49,12 +47,10 @@ def check_datagrams(box, size_bytes, port):
 @pytest.mark.parametrize("chain", [CHAIN, MPTCP_AWARE], ids=["steered", "user space"])
 @with_tool("suricata")
 def test_jumbo_frames_are_inspected_and_pass(tmp_path, chain):
-    loops_ensure()
     with running_box(tmp_path, is_router=False) as box:
         for host, name in ((box.client, "lan0"), (box.server, "wan0")):
-            ip(f"link set {name} mtu 9000")
-            with inside_network(host):
-                ip("link set eth0 mtu 9000")
+            ip(HERE, f"link set {name} mtu 9000")
+            ip(host, "link set eth0 mtu 9000")
         box.deploy(chain)
         if chain is CHAIN:
             wait_until(lambda: box.column("kernel_stages") == [1, 1], "it takes the kernel's path")

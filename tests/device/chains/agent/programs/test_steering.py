@@ -12,25 +12,24 @@ from pathlib import Path
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.protocols import UDP
-from tests.device.chains.agent.attachment.box import SERVER, SERVER_6, running_box, specs_of
+from tests.bed.inline import ROLE, SERVER, SERVER_6, SERVER_ROLE, running_box
 from tests.device.chains.agent.attachment.inline_chain import NAT
 from tests.device.chains.agent.attachment.offloading import FIREWALL, FLOWS, MONITOR, needs_bpf
 from tests.device.chains.agent.attachment.wire import Wire
 from tests.device.chains.agent.foreign_bed import with_tool
 from tests.device.chains.agent.programs.program_chain import program_chain, rule
-from tests.device.chains.agent.rack_chains import chain_of
-from tests.support.rack import SERVERS, loops_ensure
+from tests.device.chains.agent.rack_chains import ONE, chain_of
+from tests.support.chain_specs import specs_of
 from tests.support.waiting import wait_until
 
-HERE, SERVER_ROLE = SERVERS[0], "chains.server"
 BUILT_IN = chain_of(FIREWALL, NAT, MONITOR)
 SURICATAS = program_chain(
     suricata_inline_ids={"rules": rule("EVIL", 1, proto="udp")},
     suricata_ips={"rules": rule("EVIL", 2, proto="udp")},
 )
 CHAIN = replace(BUILT_IN, nfs=(BUILT_IN.nfs[0], *SURICATAS.nfs, *BUILT_IN.nfs[1:]))
-BLOCK = Parallel((Nf(1, HERE), Nf(2, HERE)), (Copy.SHARED, Copy.SHARED), HERE)
-HYBRID = Series((Nf(0, HERE), BLOCK, Nf(3, HERE), Nf(4, HERE)))
+BLOCK = Parallel((Nf(1, ONE), Nf(2, ONE)), (Copy.SHARED, Copy.SHARED), ONE)
+HYBRID = Series((Nf(0, ONE), BLOCK, Nf(3, ONE), Nf(4, ONE)))
 UDP_FLOWS = [flow for flow in FLOWS if flow.proto == UDP]
 
 
@@ -72,7 +71,7 @@ def operator_counts(box, column):
 
 
 def suricatas(box):
-    states = box.events("chains.server.state")[-1]["nfs"]
+    states = box.agent.state(SERVER_ROLE)["nfs"]
     tasks = (Path(f"/proc/{states[f'tested/{one.name}']['pid']}/task") for one in SURICATAS.nfs)
     return [
         int(next(pid for path in task.glob("*/children") for pid in path.read_text().split()))
@@ -82,21 +81,23 @@ def suricatas(box):
 
 def change_plan(box, epoch, root):
     """Go through the portal's steps: install the new plan beside the old one, switch, and remove the old one."""
-    server, classifier = specs_of(CHAIN, HERE, epoch=epoch, root=root)
-    old_server, old_classifier = box.stored_spec(SERVER_ROLE), box.stored_spec()
+    server, classifier = specs_of(CHAIN, ONE, epoch=epoch, root=root)
+    old_server, old_classifier = box.agent.desired[SERVER_ROLE]["spec"], box.agent.desired[ROLE]["spec"]
     nfs = [
         {**nf, "indexes": old["indexes"] | nf["indexes"]}
         for nf, old in zip(server["nfs"], old_server["nfs"], strict=True)
     ]
-    box.want({**server, "nfs": nfs, "paths": old_server["paths"] + server["paths"]}, SERVER_ROLE)
+    box.agent.want(SERVER_ROLE, {**server, "nfs": nfs, "paths": old_server["paths"] + server["paths"]})
     wait_until(lambda: epoch in box.samples(SERVER_ROLE)["epoch"], "the server has it")
-    box.want(old_classifier | classifier | {"paths": old_classifier["paths"] + classifier["paths"]})
+    box.agent.want(
+        ROLE, old_classifier | classifier | {"paths": old_classifier["paths"] + classifier["paths"]}
+    )
     wait_until(lambda: box.column("epoch") == [epoch] * 2, "the classifier has switched")
     wait_until(
         lambda: "still serves the previous plan" in (box.column("kernel_problem")[0] or ""), "it says why"
     )
-    box.want(old_classifier | classifier)
-    box.want(server, SERVER_ROLE)
+    box.agent.want(ROLE, old_classifier | classifier)
+    box.agent.want(SERVER_ROLE, server)
     wait_steered(box)
 
 
@@ -118,33 +119,34 @@ def check_counters(box, wire, rng):
 
     wait_until(has_counted, "each drop is counted once")
     assert operator_counts(box, "drop")["tested/suricata_inline_ids"] == 0
-    assert {one["rule_id"] for one in box.events("chains.nf_alert")} == {"1", "2"}
+    assert {one["rule_id"] for one in box.agent.events("chains.nf_alert")} == {"1", "2"}
 
 
 def check_trace(box, wire, rng):
-    box.want(box.stored_spec() | {"trace": {"path": 7, "nonce": "traced"}})
+    box.agent.want(ROLE, box.agent.desired[ROLE]["spec"] | {"trace": {"path": 7, "nonce": "traced"}})
     wait_until(lambda: box.column("kernel_problem")[0] == "a trace waits for its packet", "it is armed")
     wire.send(UDP_FLOWS[0])
     wire.check()
     wait_until(
-        lambda: len({one["nf_index"] for one in box.events("chains.trace_hop")} - {None}) == 5, "all NFs tell"
+        lambda: len({one["nf_index"] for one in box.agent.events("chains.trace_hop")} - {None}) == 5,
+        "all NFs tell",
     )
-    assert [one["fate"] for one in wait_until(lambda: box.events("chains.trace"), "it is traced")] == [
+    assert [one["fate"] for one in wait_until(lambda: box.agent.events("chains.trace"), "it is traced")] == [
         "released"
     ]
-    box.want(box.stored_spec() | {"trace": None})
+    box.agent.want(ROLE, box.agent.desired[ROLE]["spec"] | {"trace": None})
     wait_steered(box)
     wire.send_round(rng)
 
 
 def check_fault(box, wire, rng, pid, fault):
     """Packets inside the program are lost with it. None passes without it, or out of order."""
-    restarts = len(box.events("chains.nf_restarted"))
+    restarts = len(box.agent.events("chains.nf_restarted"))
     os.kill(pid, fault)
     flow, numbers = UDP_FLOWS[-1], itertools.count(1)
 
     def is_back():
-        had = len(wire.found[0]) if len(box.events("chains.nf_restarted")) > restarts else math.inf
+        had = len(wire.found[0]) if len(box.agent.events("chains.nf_restarted")) > restarts else math.inf
         number = next(numbers)
         wire.send_unchecked(build_frame(replace(flow, payload=number.to_bytes(4))))
         wire.send_unchecked(build_frame(replace(flow, payload=b"EVIL", src_port=number)))
@@ -165,7 +167,6 @@ def check_fault(box, wire, rng, pid, fault):
 @needs_bpf
 @with_tool("suricata")
 def test_the_kernels_path_gives_the_sequential_chains_output(tmp_path):
-    loops_ensure()
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(CHAIN, root=HYBRID)
         wait_steered(box)

@@ -12,10 +12,11 @@ from apps.chains.engine.packets.frame_builder import FrameParts, build_frame
 from apps.chains.engine.packets.packet import parse
 from apps.chains.formats.definition import KnownType, chain_of, definition_parse
 from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import inside_network, write_sysctls
+from nfvportal.datapath.linux.syscalls import write_sysctls
 from nfvportal.lab.traffic.split_message import multipath_socket
-from tests.device.chains.agent.attachment.box import SERVER, running_box
-from tests.device.chains.agent.streams.bed import ENGINES, chain_with, hosts_of
+from tests.bed.inline import SERVER, running_box
+from tests.bed.network import at
+from tests.device.chains.agent.streams.inspecting import ENGINES, chain_with, hosts_of
 from tests.device.in_namespace import in_namespace
 from tests.support.examples import examples
 from tests.support.split_marker import Transfer
@@ -30,7 +31,7 @@ def replay(box, frames):
     """Send each frame from its side, and return the numbers of those that were dropped."""
     ends, dropped = [], []
     for host in (box.client, box.server):
-        with inside_network(host):
+        with at(host):
             ends.append(socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0))
         ends[-1].bind(("eth0", 0x0800))
         ends[-1].settimeout(PATIENCE_S)
@@ -47,60 +48,69 @@ def replay(box, frames):
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-@pytest.mark.parametrize("mode", ["ids", "ips"])
 @in_namespace
-def test_each_capture_gives_one_alert(tmp_path, engine, mode):
-    completing_frames = dict(zip(SUBFLOW_COUNTS, (14, 8, 10, 12), strict=True))
+def test_each_capture_gives_one_alert(tmp_path, engine):
     with running_box(tmp_path, is_router=False) as box:
-        for count, (name, subflow_count) in enumerate(SUBFLOW_COUNTS.items(), 1):
-            if count <= 2:  # the first two have the same ports, so the second gets a new instance
-                box.deploy(chain_with(engine + mode, name=f"nf{count}"))
-            frames = capture(name)
-            dropped = replay(box, frames)
-            if mode == "ids":
-                assert dropped == []
-            elif subflow_count == 1:
-                assert dropped[0] == completing_frames[name]
-            else:
-                assert dropped == list(range(completing_frames[name], len(frames) + 1))
-            alert = wait_until(lambda count=count: box.events("chains.nf_alert")[count - 1 :], name)[0]
-            assert (len(alert["subflows"]), alert["is_blocked"]) == (subflow_count, mode == "ips")
-        assert [one["dst_port"] for one in box.events("chains.nf_alert")] == [7001, 7001, 7000, 7021]
+        for mode in ("ids", "ips"):
+            check_captures(box, engine, mode)
+
+
+def check_captures(box, engine, mode):
+    completing_frames = dict(zip(SUBFLOW_COUNTS, (14, 8, 10, 12), strict=True))
+    known = len(box.agent.events("chains.nf_alert"))
+
+    def alerts():
+        return box.agent.events("chains.nf_alert")[known:]
+
+    for number, (name, subflow_count) in enumerate(SUBFLOW_COUNTS.items()):
+        if number < 2:  # the first two have the same ports, so the second gets a new instance
+            box.deploy(chain_with(engine + mode, name=f"{mode}{number}"))
+        frames = capture(name)
+        dropped = replay(box, frames)
+        if mode == "ids":
+            assert dropped == []
+        elif subflow_count == 1:
+            assert dropped[0] == completing_frames[name]
+        else:
+            assert dropped == list(range(completing_frames[name], len(frames) + 1))
+        alert = wait_until(lambda number=number: alerts()[number:], name)[0]
+        assert (len(alert["subflows"]), alert["is_blocked"]) == (subflow_count, mode == "ips")
+    assert [one["dst_port"] for one in alerts()] == [7001, 7001, 7000, 7021]
 
 
 @pytest.mark.parametrize("engine", ENGINES)
 @in_namespace
-def test_a_split_marker_is_blocked_only_with_the_option(tmp_path, engine):
+def test_a_split_marker_is_blocked_only_with_the_option_and_clean_connections_pass(tmp_path, engine):
     with running_box(tmp_path, is_router=True) as box:
         box.deploy(chain_with(engine + "ips", is_mptcp_aware=False))
         with hosts_of(box) as hosts:
             hosts.send_split(MARKER).wait_complete()
-            assert box.events("chains.nf_alert") == []
+            assert box.agent.events("chains.nf_alert") == []
 
             box.deploy(chain_with(engine + "ips"))
             hosts.check_blocking(examples(50))
         with hosts_of(box, is_ipv6=True) as hosts:
             hosts.check_blocking(3)
-        blocks = box.events("chains.connection_blocked")
+        blocks = box.agent.events("chains.connection_blocked")
         assert [(len(one["subflows"]), len(one["tokens"])) for one in blocks] == [(2, 2)] * (examples(50) + 3)
+        check_clean_connections(box)
+        assert box.agent.events("chains.connection_blocked") == blocks
 
 
-@pytest.mark.parametrize("engine", ENGINES)
-@in_namespace
-def test_clean_connections_of_every_kind_arrive_intact(tmp_path, engine):
-    with running_box(tmp_path, is_router=True) as box, ThreadPoolExecutor() as pool, hosts_of(box):
-        box.deploy(chain_with(engine + "ips"))
+def check_clean_connections(box):
+    """Connections of every kind arrive intact."""
+    with ThreadPoolExecutor() as pool, hosts_of(box):
         for kind in ("multipath", "fallback", "fast open", "checksums", "loss"):
             for host in (box.client, box.server):
-                with inside_network(host):
+                with at(host):
                     checksums = str(int(kind == "checksums"))
                     write_sysctls({"net/ipv4/tcp_fastopen": "1543", "net/mptcp/checksum_enabled": checksums})
             if kind == "loss":
                 rule = "type filter hook forward priority 0; numgen inc mod 97 == 96 drop;"
                 run_command(["nft", "-f", "-"], f"table ip loss {{ chain forward {{ {rule} }}; }}")
-            with inside_network(box.server):
+            with at(box.server):
                 listener = socket.socket() if kind == "fallback" else multipath_socket(SERVER)
-            with inside_network(box.client):
+            with at(box.client):
                 client = multipath_socket(SERVER)
             with listener, client:
                 listener.bind((SERVER, 0))
@@ -112,16 +122,15 @@ def test_clean_connections_of_every_kind_arrive_intact(tmp_path, engine):
                     assert server.recv(5) == b"early"
                     ends = list(pool.map(exchange, (client, server), (1_000_000,) * 2))
             assert [(end["received"], end["is_right"]) for end in ends] == [(1_000_000, True)] * 2, kind
-        assert box.events("chains.connection_blocked") == []
 
 
 @in_namespace
 def test_a_connection_continues_when_its_options_are_stripped_after_data_has_flowed(tmp_path):
     with running_box(tmp_path, is_router=True) as box:
         box.deploy(chain_with("ips"))
-        with inside_network(box.server):
+        with at(box.server):
             listener = multipath_socket(SERVER)
-        with inside_network(box.client):
+        with at(box.client):
             client = multipath_socket(SERVER)
         with listener, client:
             listener.bind((SERVER, 0))
@@ -133,13 +142,13 @@ def test_a_connection_continues_when_its_options_are_stripped_after_data_has_flo
                 for number in range(6):
                     if number == 3:
                         rule = "type filter hook output priority 0; tcp option mptcp exists reset tcp option mptcp;"
-                        with inside_network(box.client):
+                        with at(box.client):
                             run_command(["nft", "-f", "-"], f"table ip strip {{ chain out {{ {rule} }}; }}")
                     for sender, receiver in ((client, server), (server, client)):
                         sender.sendall(b"message %d" % number)
                         assert receiver.recv(99) == b"message %d" % number
                 client.sendall(MARKER)
-                (alert,) = wait_until(lambda: box.events("chains.nf_alert"), "it is still inspected")
+                (alert,) = wait_until(lambda: box.agent.events("chains.nf_alert"), "it is still inspected")
                 assert alert["is_blocked"]
 
 
@@ -173,4 +182,4 @@ def test_sibling_subflows_reach_the_same_instance(tmp_path):
     with running_box(tmp_path, is_router=True) as box, hosts_of(box) as hosts:
         box.deploy(replace(chain_with("ips"), instances=3))
         hosts.check_blocking(16)
-        assert len({one["instance"] for one in box.events("chains.connection_blocked")}) > 1
+        assert len({one["instance"] for one in box.agent.events("chains.connection_blocked")}) > 1

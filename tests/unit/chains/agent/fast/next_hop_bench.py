@@ -12,8 +12,8 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.return_path import return_number
 from apps.chains.engine.plane.shim import Shim, shim_encode
 from apps.chains.formats.device_spec import parse_server_spec
+from tests.support.chain_specs import Run
 from tests.support.fake_ring import FakeRing
-from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, Fabric, mac_of
 from tests.unit.chains.agent.fast.classifier_row import ROW
 

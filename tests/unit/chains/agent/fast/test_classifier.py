@@ -19,8 +19,8 @@ from apps.chains.engine.plane.compile import CLASSIFIER
 from apps.chains.engine.plane.layers import Layer, layers_of
 from apps.chains.engine.plane.shim import EPOCH_AT, Shim, ShimFlag, shim_encode
 from apps.chains.formats.device_spec import SPLIT_BY, RuleSpec, parse_server_spec
+from tests.support.chain_specs import Run
 from tests.support.fake_ring import FakeRing
-from tests.support.rack import Run
 from tests.support.server_bench import CHAIN, ONE, TWO, Fabric, mac_of
 from tests.unit.chains.agent.fast.classifier_row import ROW
 from tests.unit.chains.engine.nf_cases import MIX, matches, tunnel_frames

@@ -1,17 +1,20 @@
-"""A bridge with ports in this namespace, frames into it, and what comes out where."""
+"""A bridge in the bed's own namespace. The test sends and receives frames at the far ends of its ports.
+
+e1 --- p1 [ br0 ] p2 --- e2
+                  p3 --- e3, and so on
+"""
 
 import contextlib
 import os
 import socket
-import subprocess
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from apps.chains.engine.plane.shim import Shim, shim_encode
 from nfvportal.datapath.linux.syscalls import write_sysctls
 from nfvportal.datapath.plane.packet_socket import PacketSocket
-from tests.support.waiting import PATIENCE_S
+from tests.bed.processes import run
+from tests.support.waiting import PATIENCE_S, wait_until
 
 PORTS = ("p1", "p2", "p3", "p4")
 GROUP = "03:00:00:07:01:02"
@@ -31,23 +34,16 @@ class Context:
         self.told.append(data)
 
 
-def sh(command: str, text: str = "") -> str:
-    """Run a command in this namespace; return what it prints."""
-    done = subprocess.run(command.split(), input=text, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, f"{command}: {done.stderr}"
-    return done.stdout
-
-
 def make_bridge(ports: Sequence[str] = PORTS) -> None:
     """A bridge with ports p1, p2, ...; their other ends are e1, e2, ..., silent by themselves."""
     # Nothing moves but what the test sends.
     write_sysctls({f"net/ipv6/conf/{which}/disable_ipv6": "1" for which in ("all", "default")})
-    lines = ["link set lo up", "link add name br0 type bridge stp_state 0 forward_delay 0", "link set br0 up"]
+    lines = ["link add name br0 type bridge stp_state 0 forward_delay 0", "link set br0 up"]
     for port in ports:
         end = port.replace("p", "e")
         lines += [f"link add {port} type veth peer name {end}", f"link set {port} master br0 up"]
         lines += [f"link set {end} up", f"link show dev {port}"]  # once shown, a port forwards
-    sh("ip -batch -", "\n".join(lines) + "\n")
+    run("ip", "-batch", "-", input="\n".join(lines) + "\n")
 
 
 def frame_to(mac: str, size_bytes: int = 60) -> bytes:
@@ -111,9 +107,7 @@ class Ends:
         Changes take a moment: Open vSwitch still has the old way in its cache, and a Linux bridge drops the frames to
         a group that lost its last port, until a timer removes the group.
         """
-        deadline_s = time.monotonic() + PATIENCE_S
-        while (found := self.members(group)) != wanted:
-            assert time.monotonic() < deadline_s, found
+        wait_until(lambda: self.members(group) == wanted, f"frames to {group} leave by {wanted}")
 
     def close(self) -> None:
         """Stop listening."""

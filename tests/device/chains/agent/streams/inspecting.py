@@ -6,9 +6,8 @@ import pytest
 
 from apps.chains.engine.catalogue import CATALOGUE
 from apps.chains.engine.chain import Chain, NfInstance, ServiceTime
-from nfvportal.datapath.linux.syscalls import inside_network
-from tests.device.chains.agent.attachment.box import CLIENT, CLIENT_6, SERVER, SERVER_6
-from tests.device.in_namespace import ip
+from tests.bed.inline import CLIENT, CLIENT_6, SERVER, SERVER_6
+from tests.bed.network import ip
 from tests.support.split_marker import PARAMS, Hosts, needs_suricata
 
 ENGINES = [
@@ -25,6 +24,5 @@ def chain_with(type_, *, is_mptcp_aware=True, name="inspect"):
 
 def hosts_of(box, *, is_ipv6=False):
     first, server = (CLIENT_6, SERVER_6) if is_ipv6 else (CLIENT, SERVER)
-    with inside_network(box.client):
-        ip(f"address replace {first}1/{'64 nodad' if is_ipv6 else 24} dev eth0")
+    ip(box.client, f"address replace {first}1/{'64 nodad' if is_ipv6 else 24} dev eth0")
     return Hosts(box.client, box.server, (first, f"{first}1"), server, random.Random(36))
