@@ -101,7 +101,12 @@ class OfflineAgent(AgentFiles):
         print(f"--- {self.device}\n{self.log()}", file=sys.stderr, flush=True)
 
     def start(self, *arguments: str, under: Sequence[str] = (), cwd: Path | None = None) -> None:
-        """Start it on the desired states so far, and wait until it handles signals.
+        """Launch it, and wait until it runs."""
+        self.launch(*arguments, under=under, cwd=cwd)
+        self.wait_running()
+
+    def launch(self, *arguments: str, under: Sequence[str] = (), cwd: Path | None = None) -> None:
+        """Start it on the desired states so far. Call ``wait_running`` before the next ``want``.
 
         Args:
             under: a command that executes the agent.
@@ -115,6 +120,8 @@ class OfflineAgent(AgentFiles):
                 command, stderr=log, cwd=cwd, preexec_fn=die_with_parent, process_group=0
             )
         self._groups.append(self.process.pid)
+
+    def wait_running(self) -> None:
         wait_until(self._handles_hang_up, f"the agent of {self.device} runs")
 
     def stop(self, number: int = signal.SIGKILL, *, keeps_children: bool = False) -> None:
