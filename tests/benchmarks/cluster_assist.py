@@ -6,7 +6,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -15,9 +15,11 @@ from typing import Final, NamedTuple
 
 from apps.cluster.agent.raft.client import MapClient
 from nfvportal.datapath.linux.bpf import shared_memory
-from nfvportal.datapath.linux.syscalls import inside_network, new_network, set_interface_up
 from nfvportal.lab.launch import LabForbidden
 from nfvportal.server.bench.rows import BenchOptions, Better, Row
+from tests.bed.network import (
+    private_namespaces,
+)
 from tests.device.cluster.agent.raft_bed import KEY, RaftBed
 from tests.support.waiting import wait_until
 
@@ -73,8 +75,7 @@ def raft_assist(options: BenchOptions) -> list[Row]:
     rows = []
     for count, where, parent in CASES:
         with ExitStack() as stack:
-            stack.enter_context(inside_network(new_network()))
-            set_interface_up("lo", True)
+            stack.enter_context(private_namespaces())
             beds = {}
             for name, steps in HELP.items():
                 folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=parent)))
@@ -112,7 +113,7 @@ async def _take_turns(beds: Mapping[str, RaftBed], rounds: int) -> tuple[float, 
         for user in users:
             await user.write("ready", "yes")
     for name, bed in beds.items():
-        wait_until(partial(_is_helped, bed, HELP[name]), f"the kernel's help: {name}")
+        wait_until(partial(_is_helped, bed.processes.values(), HELP[name]), f"the kernel's help: {name}")
     before = _used_ms(beds["plain"])
     await asyncio.sleep(IDLE_S)
     idle_ms = min(_since(beds["plain"], before)) / IDLE_S
@@ -160,9 +161,9 @@ def _since(bed: RaftBed, before: list[float]) -> list[float]:
     return [now - then for now, then in zip(_used_ms(bed), before, strict=True)]
 
 
-def _is_helped(bed: RaftBed, steps: str) -> bool:
+def _is_helped(members: Iterable[subprocess.Popen], steps: str) -> bool:
     """Whether some member, the leader, has the programs of these steps in place."""
-    for process in bed.processes.values():
+    for process in members:
         folder = Path(f"/proc/{process.pid}")
         has = {
             "copies": any("bpf" in str(file.resolve()) for file in (folder / "fd").iterdir()),

@@ -1,7 +1,6 @@
 """Part ``p4``: the leader's work per write behind a BMv2 switch that assists, and behind one that only forwards."""
 
 import asyncio
-import os
 import tempfile
 from collections import defaultdict
 from contextlib import ExitStack
@@ -9,12 +8,13 @@ from pathlib import Path
 from statistics import median, quantiles
 
 from apps.cluster.agent.raft.client import MapClient
-from nfvportal.datapath.linux.syscalls import inside_network, new_network
-from nfvportal.lab.launch import LabForbidden
 from nfvportal.server.bench.rows import BenchOptions, Row
+from tests.bed.network import (
+    private_namespaces,
+)
+from tests.bed.p4 import MISSING, p4_cluster
 from tests.benchmarks.cluster_assist import Members, _since, _used_ms
 from tests.device.cluster.agent.raft_bed import KEY
-from tests.device.cluster.p4_bed import MISSING, p4_cluster
 from tests.support.waiting import eventually
 
 ROUNDS, WRITES = 21, 200
@@ -25,8 +25,6 @@ def p4(options: BenchOptions) -> list[Row]:
     """Measure 3 and 5 members. One client writes in turn to both clusters; the logs are in memory."""
     if MISSING:
         return [Row("p4: not measured", None, "count", detail={"why": f"not on PATH: {MISSING}"})]
-    if os.geteuid() != 0:
-        raise LabForbidden("network namespaces need root")
     rows = []
     for count in (3, 5):
         turns = asyncio.run(_take_turns(count, options.repetitions or (3 if options.quick else ROUNDS)))
@@ -55,11 +53,10 @@ async def _take_turns(count, rounds):
     with ExitStack() as stack:
         for name, steps in (("plain", ""), ("assisted", "switch")):
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm")))
-            stack.callback(os.close, space := new_network())
-            with inside_network(space):
-                network, bed = stack.enter_context(p4_cluster(folder, count, steps, Members))
-                network.load(bed.names if steps else ())
-                client = MapClient(bed.names, KEY)
+            stack.enter_context(private_namespaces())
+            network, bed = stack.enter_context(p4_cluster(folder, count, steps, Members))
+            network.load(bed.names if steps else ())
+            client = MapClient(bed.names, KEY)
             stack.callback(client.close)
             await client.write("ready", "yes")
             clusters[name] = client, bed

@@ -1,14 +1,16 @@
 """Part ``relay``: how soon real etcd accepts writes through a relay after a long cut, with default TCP settings."""
 
-import json
 import time
 from concurrent.futures import ProcessPoolExecutor
 from multiprocessing import get_context
+from pathlib import Path
 from statistics import median
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 from nfvportal.server.bench.rows import BenchOptions, Row
-from tests.device.cluster.etcd_bed import Bed, etcd_bed
+from tests.bed.members import ROLE, Members, address_of, cut_between, etcd_post
+from tests.bed.network import private_namespaces
 from tests.support.waiting import wait_until
 
 GOAL_S: Final = 5.0
@@ -45,30 +47,36 @@ def relay(options: BenchOptions) -> list[Row]:
 
 def recovery_s(cut_s: float, resets: bool) -> float:
     """Cut a follower from its leader, and return the time from the agents' new specs to a write on every member."""
-    with etcd_bed(3) as bed:
+    with (
+        TemporaryDirectory() as folder,
+        private_namespaces(),
+        Members(Path(folder), options=["--unsafe-no-fsync"]) as bed,
+    ):
+        for name in bed.names:
+            bed.server_start(name)
+        bed.agents_start(*bed.names)
         bed.until_writable()
-        for name in bed.hosts:
+        for name in bed.names:
             _send(bed, name)
-        statuses = {name: bed.post(name, "/v3/maintenance/status", {}) for name in bed.hosts}
+        statuses = {name: etcd_post(name, "/v3/maintenance/status", {}) for name in bed.names}
         leader, follower, hub = sorted(
             statuses, key=lambda name: statuses[name]["leader"] != statuses[name]["header"]["member_id"]
         )
-        bed.drop(leader, follower)
-        cut_at_s = time.monotonic()
-        wait_until(lambda: bed.writable() == {leader, hub}, "only the follower fails")
-        time.sleep(max(0.0, cut_at_s + cut_s - time.monotonic()))
-        started_s = time.monotonic()
-        for name, cut in ((leader, [follower]), (follower, [leader]), (hub, [])):
-            verify = {"1": {"id": 1, "cut": cut, "for_s": 15}} if resets else {}
-            _send(bed, name, relays={"1": dict.fromkeys(cut, hub)}, verify=verify)
-        wait_until(lambda: bed.writable(timeout_s=0.25) == {*bed.hosts}, "all members accept writes")
-        return time.monotonic() - started_s
+        with cut_between(leader, follower):
+            cut_at_s = time.monotonic()
+            wait_until(lambda: bed.writable() == {leader, hub}, "only the follower fails")
+            time.sleep(max(0.0, cut_at_s + cut_s - time.monotonic()))
+            started_s = time.monotonic()
+            for name, cut in ((leader, [follower]), (follower, [leader]), (hub, [])):
+                verify = {"1": {"id": 1, "cut": cut, "for_s": 15}} if resets else {}
+                _send(bed, name, relays={"1": dict.fromkeys(cut, hub)}, verify=verify)
+            wait_until(lambda: bed.writable(timeout_s=0.25) == {*bed.names}, "all members accept writes")
+            return time.monotonic() - started_s
 
 
-def _send(bed: Bed, name: str, **repair: Any) -> None:
-    host = bed.hosts[name]
+def _send(bed: Members, name: str, **repair: Any) -> None:
     cluster = {
-        "number": 1, "url": bed.url(name), "access": {}, "member": name, "address": host.address, "port": 4801,
-        "key": "00" * 32, "peers": {peer: other.address for peer, other in bed.hosts.items() if peer != name},
+        "number": 1, "url": bed.url(name), "access": {}, "member": name, "address": address_of(name), "port": 4801,
+        "key": "00" * 32, "peers": {peer: address_of(peer) for peer in bed.names if peer != name},
     }  # fmt: skip
-    host.agent.stdin.write(json.dumps({"clusters": [cluster], **repair}).encode() + b"\n")
+    bed.agents[name].want(ROLE, {"clusters": [cluster], **repair})

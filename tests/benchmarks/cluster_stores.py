@@ -1,6 +1,5 @@
 """Part ``stores``: etcd, plain Raft and assisted Raft through the SDK. The three clusters take turns."""
 
-import os
 import tempfile
 import time
 from collections import defaultdict
@@ -10,12 +9,13 @@ from functools import partial
 from pathlib import Path
 from statistics import median, quantiles
 
-from nfvportal.datapath.linux.syscalls import inside_network
-from nfvportal.lab.launch import LabForbidden
+from nfvportal.datapath.linux.syscalls import write_sysctls
 from nfvportal.sdk import Store
 from nfvportal.server.bench.rows import BenchOptions, Row
+from tests.bed.members import Members
+from tests.bed.network import ip, private_namespaces
 from tests.benchmarks.cluster_assist import _is_helped
-from tests.support.store_bed import store_bed
+from tests.support.store_requests import succeeds
 from tests.support.waiting import wait_until
 
 CLUSTERS = {
@@ -29,26 +29,26 @@ VALUE = "v" * 64
 
 def stores(options: BenchOptions) -> list[Row]:
     """Return each figure's median over the rounds, its quartiles, and its ratios to the peers in the same round."""
-    if os.geteuid() != 0:
-        raise LabForbidden("network namespaces and eBPF programs need root")
     figures = defaultdict(lambda: defaultdict(list))
-    with ExitStack() as stack:
+    with private_namespaces(), ExitStack() as stack:
         beds, clients = {}, {}
-        for name, (backend, *flags) in CLUSTERS.items():
+        for index, (name, (backend, *flags)) in enumerate(CLUSTERS.items()):
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-            beds[name] = bed = stack.enter_context(store_bed(backend, folder, *flags))
-            with inside_network(bed.network):
-                clients[name] = [
-                    stack.enter_context(Store(bed.connection(one % 3))) for one in range(CLIENTS)
-                ]
-        wait_until(
-            partial(_is_helped, beds["assisted Raft"], "copies,quorum"), "the eBPF programs are loaded"
-        )
+            names = [f"m{3 * index + number}" for number in (1, 2, 3)]
+            beds[name] = bed = stack.enter_context(Members(folder, names, flags, backend))
+            for member in names:
+                # The kernel copies datagrams only to neighbours, so the router makes all members appear as such.
+                write_sysctls({f"net/ipv4/conf/{member}/proxy_arp": "1"})
+                ip(member, "route add 10.77.0.0/16 dev eth0")
+                bed.server_start(member)
+            clients[name] = [stack.enter_context(Store(bed.connection(one % 3))) for one in range(CLIENTS)]
+            wait_until(partial(succeeds, clients[name][0].put, "ready", "yes"), "the cluster takes writes")
+        assisted = beds["assisted Raft"].servers.values()
+        wait_until(partial(_is_helped, assisted, "copies,quorum"), "the eBPF programs are loaded")
         for number in range(3 if options.quick else ROUNDS):
             for name, bed in beds.items():
-                with inside_network(bed.network):
-                    for figure, value in _measure(bed, clients[name], clients[name][number % 3]).items():
-                        figures[figure][name].append(value)
+                for figure, value in _measure(bed, clients[name], clients[name][number % 3]).items():
+                    figures[figure][name].append(value)
     return [_row(*figure, name, values) for figure, values in figures.items() for name in CLUSTERS]
 
 
@@ -98,5 +98,5 @@ def _times_ms(request, count):
 
 
 def _cpu_ms(bed):
-    threads = (path for one in bed.processes.values() for path in Path(f"/proc/{one.pid}/task").iterdir())
+    threads = (path for one in bed.servers.values() for path in Path(f"/proc/{one.pid}/task").iterdir())
     return sum(int((path / "schedstat").read_text().split()[0]) for path in threads) / 1e6

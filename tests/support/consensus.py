@@ -4,12 +4,9 @@ The agents run offline, so they never have a portal: ``sync`` carries their spec
 """
 
 import asyncio
-import json
 import os
 import secrets
 import signal
-import subprocess
-import sys
 from contextlib import contextmanager, suppress
 
 from apps.cluster.agent.raft.client import MapClient
@@ -18,10 +15,9 @@ from apps.cluster.services.deployment_clients import client_issue
 from apps.cluster.services.deployments import deployment_create
 from apps.cluster.services.readings import reports_take
 from apps.cluster.services.server_reports import server_reports_store
-from nfvportal.agent.files import read_json, replace_json
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.models import Device, Interface, Site
-from nfvportal.server.tether import tether
+from tests.bed.offline import OfflineAgent
 from tests.support.archive import unpacked_archive
 from tests.support.people import token_client
 from tests.support.waiting import PATIENCE_S, wait_until
@@ -63,7 +59,7 @@ class Service:
 
     def __init__(self, root, code=None):
         self.root, self.url, self.code = root, "", code or unpacked_archive()
-        self.addresses, self.agents, self._offsets, self._sent = {}, {}, {}, {}
+        self.addresses, self.agents, self._taken = {}, {}, {}
         self.network = f"127.{secrets.randbelow(200) + 20}.{secrets.randbelow(256)}"
         self.api = token_client("admin", can_write=True, name=f"admin-{self.network}")
 
@@ -77,49 +73,47 @@ class Service:
         response = getattr(self.api, method)(url, body, content_type="application/json", headers=headers)
         assert response.status_code in (200, 204), response.content
 
-    def add_device(self, name):
-        self.addresses[name] = f"{self.network}.{len(self.addresses) + 1}"
-        device_make(name, self.addresses[name])
-        self.start_agent(name)
+    def add_device(self, *names):
+        for name in names:
+            self.addresses[name] = f"{self.network}.{len(self.addresses) + 1}"
+            device_make(name, self.addresses[name])
+            self.agents[name] = OfflineAgent(name, self.root / name)
+        self.start_agent(*names)
 
-    def start_agent(self, name):
-        """Start an agent from ``code``: by default, the files that enrolment installs."""
-        journal = self.root / name / "journal.jsonl"
-        journal.unlink(missing_ok=True)
-        self._offsets[name] = 0
-        options = ["--device", name, "--portal", "none", "--state-dir", name, "--journal"]
-        self.agents[name] = subprocess.Popen(
-            [sys.executable, "-m", "nfvportal.agent", *options], cwd=self.root,
-            env={**os.environ, "PYTHONPATH": str(self.code)}, preexec_fn=tether(signal.SIGKILL),
-        )  # fmt: skip
-        wait_until(journal.exists, "the agent has started")
+    def start_agent(self, *names):
+        """Start agents from ``code``: by default, the files that enrolment installs."""
+        for name in names:
+            self.agents[name].launch(under=("env", f"PYTHONPATH={self.code}"), cwd=self.root)
+        for name in names:
+            self.agents[name].wait_running()
 
     def stop_agent(self, name, number=signal.SIGKILL):
-        agent = self.agents.pop(name)
-        agent.send_signal(number)
-        agent.wait()
+        """Its servers keep running, and its samples that were not delivered are lost."""
+        self.agents[name].stop(number, keeps_children=True)
+        for role in INGEST:
+            self._taken[name, role] = len(self.agents[name].batches(role))
+
+    @property
+    def running(self):
+        """The devices whose agents run."""
+        return [name for name, agent in self.agents.items() if agent.process]
 
     def sync(self):
         """Deliver specs and samples."""
         marked_reconcile()
-        for device in Device.objects.filter(name__in=self.agents):
-            name = device.name
-            desired = {
-                row.role: {"revision": row.revision, "spec": row.spec} for row in device.desired_states.all()
-            }
-            path = self.root / name / "desired.json"
-            # After a withdrawal the agent rewrites the file, which can undo a newer change.
-            stored = read_json(path, {})
-            is_lost = any(one["spec"] and one != stored.get(role) for role, one in desired.items())
-            if is_lost or desired != self._sent.get(name):
-                self._sent[name] = desired
-                replace_json(path, desired)
-                self.agents[name].send_signal(signal.SIGHUP)
-            lines = (self.root / name / "journal.jsonl").read_text().split("\n")[self._offsets[name] : -1]
-            self._offsets[name] += len(lines)
-            newest = {row["role"]: row["samples"] for row in map(json.loads, lines) if "samples" in row}
-            for role, columns in newest.items():
-                INGEST[role](device_id=device.pk, columns=columns)
+        for device in Device.objects.filter(name__in=self.running):
+            agent = self.agents[device.name]
+            for state in device.desired_states.all():
+                sent = agent.desired.get(state.role)
+                # After a withdrawal the agent rewrites its file, which can undo a newer change.
+                is_lost = sent and state.spec and sent != agent.stored().get(state.role)
+                if not sent or sent["spec"] != state.spec or is_lost:
+                    agent.want(state.role, state.spec)
+            for role, ingest in INGEST.items():
+                batches = agent.batches(role)
+                if len(batches) > self._taken.get((device.name, role), 0):
+                    self._taken[device.name, role] = len(batches)
+                    ingest(device_id=device.pk, columns=batches[-1])
 
     def wait(self, condition, what):
         """Wait for a condition on the deployment's status, which is printed whenever it changes."""
@@ -158,8 +152,9 @@ class Service:
         wait_until(lambda: self.pid(name) != pid, "the server has ended")
 
     def close(self):
-        for name in list(self.agents):
-            self.stop_agent(name, signal.SIGTERM)
+        for agent in self.agents.values():
+            with agent:
+                agent.stop(signal.SIGTERM)
         servers_kill(self.root)
 
 
@@ -176,8 +171,7 @@ def deployed(backend, root, code=None):
     """Run the cluster ``shared`` on the devices m1 to m3."""
     service = Service(root, code)
     try:
-        for name in NAMES:
-            service.add_device(name)
+        service.add_device(*NAMES)
         body = {"name": "shared", "backend": backend, "members": [{"device": name} for name in NAMES]}
         service.url = f"{API}deployments/{service.post(f'{API}deployments/', body)['id']}/"
         service.wait_ready()

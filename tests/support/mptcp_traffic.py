@@ -1,7 +1,7 @@
 """Real Multipath TCP between two hosts in namespaces, recorded, with the truth asked from the sockets.
 
 The kernel's own sockets and path manager do everything; we only decide what is sent when. Captures and truth are
-written by a program of their own (``tests.support.mptcp_bed``), since namespaces are for whole processes.
+written by a program of their own (``tests.support.mptcp_program``), since namespaces are for whole processes.
 """
 
 import json
@@ -89,7 +89,7 @@ def record_traffic(directory: Path, plan: TrafficPlan | None = None) -> Recordin
     """
     plan = plan or TrafficPlan()
     done = subprocess.run(
-        [sys.executable, "-m", "tests.support.mptcp_bed", str(directory), json.dumps(asdict(plan))],
+        [sys.executable, "-m", "tests.support.mptcp_program", str(directory), json.dumps(asdict(plan))],
         cwd=IMPORT_ROOT,
         capture_output=True,
         text=True,

@@ -7,12 +7,12 @@ import signal
 import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.server.tether import tether
+from tests.bed.network import HERE, at
 from tests.support.etcd import free_port
 from tests.support.waiting import PATIENCE_S, wait_until
 
@@ -55,7 +55,7 @@ def why_not() -> str:
 
 @contextmanager
 def ovsdb_run(
-    count: int, *options: str, scheme: str = "tcp", prefix: str = "127.0.0", networks: Sequence[int] = ()
+    count: int, *options: str, scheme: str = "tcp", prefix: str = "127.0.0", machines: Sequence[str] = ()
 ) -> Iterator[list[Server]]:
     """Run a cluster until the block ends; all have joined when it begins.
 
@@ -63,7 +63,7 @@ def ovsdb_run(
 
     Args:
         prefix: of their addresses.
-        networks: descriptors of the network namespaces where they run; none: all run here.
+        machines: where they run; none: all run here.
     """
     port, peer_port = free_port("127.0.0.2"), free_port("127.0.0.3")
     with tempfile.TemporaryDirectory(prefix="ovsdb-") as folder, ExitStack() as stack:
@@ -89,7 +89,7 @@ def ovsdb_run(
                 "ovsdb-server", data, f"--unixctl={control}", f"--remote=p{scheme}:{port}:{prefix}.{index}",
                 "--disable-file-column-diff", *options,
             ]  # fmt: skip
-            with inside_network(networks[index - 2]) if networks else nullcontext():
+            with at(machines[index - 2] if machines else HERE):
                 process = subprocess.Popen(
                     command,
                     stdout=subprocess.DEVNULL,

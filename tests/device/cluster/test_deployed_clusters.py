@@ -110,12 +110,12 @@ def test_etcd_grows_and_drops_a_leader_without_an_agent(tmp_path):
 
         leader = wait_monitored(service, [*NAMES, "m4+1", "m5+1"]).removesuffix("+1")
         service.stop_agent(leader)
-        service.change("patch", service.url, {"members": [{"device": name} for name in service.agents]})
+        service.change("patch", service.url, {"members": [{"device": name} for name in service.running]})
         service.wait_ready()
         wait_until(lambda: not service.pid(leader), "the removed member has stopped")
-        for name in service.agents:
+        for name in service.running:
             service.kill(name)
-        for name in service.agents:
+        for name in service.running:
             expect("kept", file, addresses[name], "range", key="a")
 
 

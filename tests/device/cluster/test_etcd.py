@@ -161,19 +161,6 @@ def test_user_and_password() -> None:
             assert "user name is empty" in _why(url)
 
 
-def test_members_are_found_from_one_and_strangers_are_named() -> None:
-    with etcd_run("a", "b", "c") as members, etcd_run("other") as (other,):
-        reading = cluster_read([members[1].url, other.url], Access())
-        assert [member.name for member in sorted(reading.members, key=lambda row: row.name)] == [
-            "a",
-            "b",
-            "c",
-        ]
-        assert {member.problem for member in reading.members} == {""}
-        assert len({(member.leader_id, member.term) for member in reading.members}) == 1
-        assert "another cluster" in reading.problems[other.url]
-
-
 @pytest.mark.parametrize("count", [1, 2, 7])
 def test_all_sizes(count: int) -> None:
     names = ["東京", "b", "Zürich 🚀", "d'<e>&\"", "e", "f", "x" * 200][:count]
@@ -183,14 +170,21 @@ def test_all_sizes(count: int) -> None:
         assert {member.problem for member in told} == {""}
 
 
-def test_members_come_and_go() -> None:
-    with etcd_run("a", "b", "c") as members:
+def test_members_are_found_from_one_and_strangers_and_removed_members_are_named() -> None:
+    # The strict check would refuse a removal in the first five seconds.
+    with etcd_run("a", "b", "c", options=("--strict-reconfig-check=false",)) as members:
         urls = [member.url for member in members]
+        with etcd_run("other") as (other,):
+            reading = cluster_read([urls[1], other.url], Access())
+        assert sorted(member.name for member in reading.members) == ["a", "b", "c"]
+        assert {member.problem for member in reading.members} == {""}
+        assert len({(member.leader_id, member.term) for member in reading.members}) == 1
+        assert "another cluster" in reading.problems[other.url]
+
         before = cluster_read(urls[:1], Access()).members
         last_word = endpoint_ask("etcd", urls[2], Access(), tls_context(Access()))
         gone = next(member for member in before if member.name == "c")
         remove = {"ID": str(int(gone.member_id, 16))}
-        # It wants to have seen the others for some seconds before.
         path = "/v3/cluster/member/remove"
         wait_until(lambda: not _is_refused(members[0], path, remove), "etcd lets a member go", every_s=0.2)
         members[2].process.wait(PATIENCE_S)  # it stops by itself

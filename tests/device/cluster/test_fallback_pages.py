@@ -1,7 +1,6 @@
 """Fallback routing and route exports in the portal: specs, reported state, simulation and downloads."""
 
 import io
-import subprocess
 import zipfile
 from itertools import combinations
 
@@ -17,11 +16,11 @@ from apps.cluster.tasks import ingest_switch_samples
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.inventory.models import Interface
+from tests.bed.processes import run
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.people import session_client
 from tests.unit.cluster.engine.routes.networks import delay_ms, has_way, network
 from tests.unit.cluster.formats.ovs_fabric import fabric
-from tests.unit.cluster.kernels import batch
 from tests.unit.cluster.switch_specs import specs
 
 pytestmark = pytest.mark.django_db
@@ -129,8 +128,8 @@ def test_downloads_load_into_linux_and_open_vswitch(cluster: Cluster) -> None:
     def load_linux() -> None:
         for name, addresses in interfaces.items():
             add_wire(name, addresses[0])
-        subprocess.run(["sysctl", "-qp", "-"], input=files["sysctl.conf"], text=True, check=True)
-        batch(files["routes.batch"])
+        run("sysctl", "-qp", "-", input=files["sysctl.conf"])
+        run("ip", "-batch", "-", input=files["routes.batch"])
         assert "dev to-sw-2" in ip("route get 10.30.2.10 from 10.30.1.10 iif to-ctl-1")
 
     load_linux()

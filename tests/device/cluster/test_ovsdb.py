@@ -1,7 +1,6 @@
 """Reading real clusters of OVSDB servers: from afar, from beside a member, and over TLS."""
 
 import json
-import os
 import re
 import socket
 import time
@@ -19,9 +18,17 @@ from apps.cluster.agent.drivers.values import Access, Reading
 from apps.cluster.engine.diagnosis import diagnose
 from apps.cluster.engine.repairs import repairs
 from apps.cluster.engine.values import FindingKind, Member, Snapshot
-from nfvportal.datapath.linux.syscalls import inside_network, new_network, write_sysctls
+from nfvportal.datapath.linux.syscalls import write_sysctls
+from tests.bed.faults import unplugged
+from tests.bed.network import (
+    HERE,
+    add_machines,
+    at,
+    ip,
+    wire,
+)
 from tests.device.cluster.etcd_access import served
-from tests.device.in_namespace import in_namespace, ip
+from tests.device.in_namespace import in_namespace
 from tests.support.etcd import Authority
 from tests.support.ovsdb import Server, ovsdb_run, why_not
 from tests.support.waiting import wait_until
@@ -147,26 +154,24 @@ def test_a_leader_without_a_quorum_steps_down(monkeypatch: pytest.MonkeyPatch) -
 @pytest.mark.long
 def test_a_server_that_comes_back_deposes_the_leader_unless_all_wait_for_longer() -> None:
     """Open vSwitch 311: a follower's interface goes down for seconds, and up again."""
-    networks = [new_network() for _ in range(3)]
-    ip("link add hub type bridge")
-    ip("link set hub up")
-    for number, network in enumerate(networks, 2):
-        ip(f"link add port{number} type veth peer name eth0 netns /proc/{os.getpid()}/fd/{network}")
-        ip(f"link set port{number} master hub up")
-        with inside_network(network):
-            ip(f"address add 10.0.0.{number}/24 dev eth0")
-            ip("link set eth0 up")
-            ip("link set lo up")
+    machines = ("m2", "m3", "m4")
+    add_machines(*machines)
+    ip(HERE, "link add hub up type bridge")
+    for name in machines:
+        wire(HERE, name, name, "eth0")
+        ip(HERE, f"link set {name} master hub")
+        ip(name, f"address add 10.0.0.{name[1:]}/24 dev eth0")
+        with at(name):
             write_sysctls({"net/ipv4/tcp_rto_max_ms": "1000"})
-    with ovsdb_run(3, prefix="10.0.0", networks=networks) as servers:
+    with ovsdb_run(3, prefix="10.0.0", machines=machines) as servers:
         urls = [server.url for server in servers]
         ovsdb.CONTROL_SOCKETS = (f"{servers[0].control.parent}/*.ctl",)  # type: ignore[misc]
 
         def read() -> Snapshot:
             """As agents beside all servers tell."""
             told = {}
-            for url, network in zip(urls, networks, strict=True):
-                with inside_network(network):
+            for url, name in zip(urls, machines, strict=True):
+                with at(name):
                     told[url] = endpoint_ask("ovsdb", url, Access(), tls_of("ovsdb", Access()))
             members = cluster_read(urls, Access(), (), told, kind="ovsdb").members
             variant = replace(ADAPTERS["ovsdb"].variant, election_timeout_ms=members[0].election_timeout_ms)
@@ -178,9 +183,8 @@ def test_a_server_that_comes_back_deposes_the_leader_unless_all_wait_for_longer(
         @contextmanager
         def follower_away() -> Iterator[None]:
             place = servers.index(_server_in_role(servers, "follower"))
-            ip(f"link set port{place + 2} down")
-            yield
-            ip(f"link set port{place + 2} up")
+            with unplugged(HERE, machines[place]):
+                yield
             wait_until(lambda: is_one(read()), "all follow one leader", every_s=0.1)
 
         def is_one(snapshot: Snapshot) -> bool:

@@ -16,7 +16,7 @@ from nfvportal.sdk.store.contract import StoreUnavailableError, UncertainWriteEr
 from tests.device.cluster.etcd_requests import NO_CONNECTION, expect, request, wait_monitored
 from tests.support.consensus import API, NAMES, deployed
 from tests.support.devices import desired_spec
-from tests.support.store_bed import succeeds
+from tests.support.store_requests import succeeds
 from tests.support.waiting import wait_until
 
 pytestmark = [pytest.mark.django_db, pytest.mark.long]

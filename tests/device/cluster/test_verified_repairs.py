@@ -6,24 +6,31 @@ import pytest
 
 from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.selectors import ClusterLine
+from apps.cluster.services import verification
 from nfvportal.datapath.linux.commands import find_program
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
-from tests.device.cluster.etcd_bed import Bed, etcd_bed
+from tests.bed.faults import dropped
+from tests.bed.members import address_of, cut_between, etcd_post
+from tests.bed.network import HERE, on
+from tests.device.cluster.monitoring import monitored
 from tests.support.examples import repetitions
 from tests.support.people import session_client
+from tests.support.waiting import PATIENCE_S
 
 pytestmark = pytest.mark.django_db
-NO_FORWARDING = (
-    "add table ip host; add chain ip host forward { type filter hook forward priority 0; policy drop; }"
-)
+
+
+@pytest.fixture(autouse=True)
+def _repairs_have_time(monkeypatch):
+    monkeypatch.setattr(verification, "TIMEOUT_MIN_S", PATIENCE_S)
 
 
 def offered(line: ClusterLine) -> list[RepairKind]:
     return [one.kind for one in line.repairs]
 
 
-def repair(bed: Bed, kind: RepairKind = RepairKind.RELAY) -> dict[str, Any]:
+def repair(bed, kind: RepairKind = RepairKind.RELAY) -> dict[str, Any]:
     """Request a repair once it is offered, and return its result."""
     client = session_client("operator", name=f"operator-{len(bed.seen)}")
     url = f"/api/v1/cluster/clusters/{bed.cluster.pk}/"
@@ -40,67 +47,53 @@ def repair(bed: Bed, kind: RepairKind = RepairKind.RELAY) -> dict[str, Any]:
     return client.get(f"{url}state/").json()["last_repair"]
 
 
-def test_a_relay_names_each_obstacle_and_then_restores_writes() -> None:
-    with etcd_bed(3) as bed:
+def test_a_relay_names_each_obstacle_restores_writes_with_authentication_and_is_named_when_it_breaks():
+    with monitored(3) as bed:
         bed.register()
         leader, follower, hub = bed.roles()
-        bed.drop(leader, follower)
-        bed.run(hub, "nft", NO_FORWARDING)
-        result = repair(bed)
-        assert result["outcome"] == "failed"
-        assert result["message"].startswith(f"Forwarding is blocked on {hub}:")
-        assert bed.cluster.relays == []
+        with cut_between(leader, follower):
+            with dropped(hub, "ip", "forward", ""):
+                result = repair(bed)
+            assert result["outcome"] == "failed"
+            assert result["message"].startswith(f"Forwarding is blocked on {hub}:")
+            assert bed.cluster.relays == []
 
-        bed.run(hub, "nft", "delete table ip host")
-        firewall = "add table ip host; add chain ip host in { type filter hook input priority 0; }"
-        bed.run(follower, "nft", f"{firewall}; add rule ip host in udp dport 4799 drop")
-        assert repair(bed)["message"].startswith(f"UDP 4799 is blocked from {hub} to {follower}:")
-        assert "UDP 4799 is blocked" in session_client("viewer").get("/cluster/").content.decode()
-        assert bed.writable() == {leader, hub}
+            with dropped(follower, "ip", "input", "udp dport 4799"):
+                assert repair(bed)["message"].startswith(f"UDP 4799 is blocked from {hub} to {follower}:")
+                assert "UDP 4799 is blocked" in session_client("viewer").get("/cluster/").content.decode()
+                bed.until_writable(failing=[follower])
 
-        bed.run(follower, "nft", "delete table ip host")
-        assert repair(bed)["message"].startswith("Writes to m1, m2 and m3 were confirmed")
-        assert bed.writable(size_bytes=100_000, timeout_s=10) == {*bed.hosts}
+            etcd_post(leader, "/v3/auth/user/add", {"name": "root", "password": "secret"})
+            etcd_post(leader, "/v3/auth/user/grant", {"user": "root", "role": "root"})
+            etcd_post(leader, "/v3/auth/enable", {})
+            assert repair(bed)["message"].startswith("Writes to m1, m2 and m3 were confirmed")
+            options = f"--endpoints {bed.url(follower)} --user root:secret --command-timeout {PATIENCE_S}s"
+            on(follower, f"{find_program('etcdctl')} {options} auth disable")
+            bed.until_writable(size_bytes=100_000)
+        events = Event.objects.filter(type__startswith="cluster.repair").order_by("at")
+        assert [one.type for one in events] == [*["cluster.repair_failed"] * 2, "cluster.repair_verified"]
+
+        with dropped(HERE, "inet", "forward", "udp dport 4799"):
+            line = bed.until(
+                lambda line: line.state == "down" and "UDP 4799" in line.sentence, "the relay is named"
+            )
+            assert line.repairs[-1].says.startswith("Fix the relay")
+            bed.until_writable(failing=[follower])
+            session_client("operator").delete(f"/api/v1/cluster/clusters/{bed.cluster.pk}/relays/")
+            bed.specs_send()
+            bed.until_writable()
         assert all(RepairKind.PROTECT not in offered(line) for line in bed.seen), "there are no switches"
-    events = Event.objects.filter(type__startswith="cluster.repair").order_by("at")
-    assert [one.type for one in events] == [*["cluster.repair_failed"] * 2, "cluster.repair_verified"]
-
-
-def test_a_relay_is_verified_with_authentication_and_named_when_it_breaks() -> None:
-    with etcd_bed(3) as bed:
-        bed.register()
-        leader, follower, hub = bed.roles()
-        login = {"name": "root", "password": "secret"}
-        bed.post(leader, "/v3/auth/user/add", login)
-        bed.post(leader, "/v3/auth/user/grant", {"user": "root", "role": "root"})
-        bed.post(leader, "/v3/auth/enable", {})
-        bed.drop(leader, follower)
-        assert repair(bed)["message"].startswith("Writes to m1, m2 and m3 were confirmed")
-        options = ("--endpoints", bed.url(follower), "--user", "root:secret")
-        bed.run(follower, str(find_program("etcdctl")), *options, "auth", "disable")
-
-        bed.heal()
-        bed.rule("udp dport 4799 drop")
-        line = bed.until(
-            lambda line: line.state == "down" and "UDP 4799" in line.sentence, "the relay is named"
-        )
-        assert line.repairs[-1].says.startswith("Fix the relay")
-        assert bed.writable() == {leader, hub}
-        session_client("operator").delete(f"/api/v1/cluster/clusters/{bed.cluster.pk}/relays/")
-        bed.specs_send()
-        bed.until_writable()
 
 
 @pytest.mark.long
 def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
-    with etcd_bed(5) as bed:
+    with monitored(5) as bed:
         bed.register()
         leader, follower, first, second, _ = bed.roles()
-        bed.drop(leader, follower)
-        bed.run(first, "nft", NO_FORWARDING)
-        assert [repair(bed)["outcome"] for _ in range(2)] == ["failed", "verified"]
-        assert [row[2] for row in bed.cluster.relays] == [second]
-        assert bed.writable() == {*bed.hosts}
+        with cut_between(leader, follower), dropped(first, "ip", "forward", ""):
+            assert [repair(bed)["outcome"] for _ in range(2)] == ["failed", "verified"]
+            assert [row[2] for row in bed.cluster.relays] == [second]
+            bed.until_writable()
 
 
 @pytest.mark.parametrize(
@@ -115,33 +108,37 @@ def test_the_next_relay_avoids_the_member_that_did_not_forward() -> None:
 )
 @pytest.mark.long
 def test_repairs_bypass_a_filter(kind: RepairKind, match: str) -> None:
-    with etcd_bed(3) as bed:
+    with monitored(3) as bed:
         bed.register()
         leader, follower, hub = bed.roles()
-        bed.drop(leader, follower, match)
-        bed.until(lambda _: bed.writable(size_bytes=20_000) == {leader, hub}, "the follower fails")
-        result = repair(bed, kind)
-        assert result["outcome"] == "verified", result
-        assert bed.writable(size_bytes=20_000) == {*bed.hosts}
+        alarms = Alarm.objects.filter(kind="cluster.link_relayed", lasts=True)
+        with cut_between(leader, follower, match):
+            bed.until(lambda _: bed.writable(size_bytes=20_000) == {leader, hub}, "the follower fails")
+            result = repair(bed, kind)
+            assert result["outcome"] == "verified", result
+            bed.until_writable(size_bytes=20_000)
+            if kind is RepairKind.RELAY:
+                bed.until(
+                    lambda line: line.state == "degraded" and alarms.exists(), "the relay has its alarm"
+                )
+                assert f"through {hub}. The direct path is not probed" in alarms.get().words
         if kind is RepairKind.RELAY:
-            alarms = Alarm.objects.filter(kind="cluster.link_relayed", lasts=True)
-            bed.until(lambda line: line.state == "degraded" and alarms.exists(), "the relay has its alarm")
-            assert f"through {hub}. The direct path is not probed" in alarms.get().words
-            bed.heal()
             session_client("operator").delete(f"/api/v1/cluster/clusters/{bed.cluster.pk}/relays/")
             bed.until(lambda _: not alarms.exists(), "the alarm ends with the relay")
 
 
-def test_a_relay_does_not_bypass_the_firewall_of_a_member() -> None:
-    with etcd_bed(3) as bed:
+def test_a_relay_does_not_bypass_the_firewall_of_a_member(monkeypatch):
+    monkeypatch.setattr(verification, "TIMEOUT_MIN_S", 5.0)
+    monkeypatch.setattr(verification, "TIMEOUT_ELECTIONS", 0)
+    with monitored(3) as bed:
         bed.register()
-        leader, follower, hub = bed.roles()
-        for name, peer in ((leader, follower), (follower, leader)):
-            chain = (
-                f"type filter hook input priority 0; ip saddr {bed.hosts[peer].address} tcp dport 2380 drop;"
-            )
-            bed.run(name, "nft", f"table ip host {{ chain in {{ {chain} }}; }}")
-        result = repair(bed)
-        assert result["outcome"] == "failed"
-        assert "TCP port 2380" in result["message"]
-        assert bed.writable() == {leader, hub}
+        leader, follower, _ = bed.roles()
+        with (
+            dropped(leader, "ip", "input", f"ip saddr {address_of(follower)} tcp dport 2380"),
+            dropped(follower, "ip", "input", f"ip saddr {address_of(leader)} tcp dport 2380"),
+        ):
+            bed.until(lambda line: line.state == "down" and "TCP port 2380" in line.sentence, "it is named")
+            result = repair(bed)
+            assert result["outcome"] == "failed"
+            assert "TCP port 2380" in result["message"]
+            bed.until_writable(failing=[follower])

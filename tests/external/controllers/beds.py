@@ -1,4 +1,4 @@
-"""Real OpenDaylight and Atomix clusters in the network of ``etcd_bed``, with a client that writes to each member."""
+"""Real OpenDaylight and Atomix clusters on ``tests/bed/members.py``, with a client that writes to each member."""
 
 import json
 import os
@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.device.cluster.etcd_bed import Bed
+from tests.bed.members import address_of
+from tests.device.cluster.monitoring import Monitored
 from tests.support.waiting import wait_until
 from tests.unit.cluster.recorded import FOLDER
 
@@ -27,33 +28,31 @@ def record(name, content):
         (FOLDER / f"{name}.json").write_text(json.dumps(content, indent=1, sort_keys=True) + "\n")
 
 
-class ControllerBed(Bed):
+class ControllerBed(Monitored):
     """``restarts`` lists the members that exited by themselves, and were started again as Karaf does."""
 
     port = 0
 
-    def __init__(self, *arguments):
-        super().__init__(*arguments)
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
         self.restarts, self._written_at_s = [], {}
         self._is_over = threading.Event()
 
     def url(self, name):
-        return f"http://{self.hosts[name].address}:{self.port}"
+        return f"http://{address_of(name)}:{self.port}"
 
     def server_start(self, name):
         self._written_at_s[name] = [0.0]
         self._launch(name)
         for job in (self._supervise, self._keep_writing):
             threading.Thread(target=job, args=(name,), daemon=True).start()
-        self._stack.callback(self._is_over.set)
+        self.callback(self._is_over.set)
 
     def _launch(self, name):
-        host = self.hosts[name]
-        with (host.folder / "server.log").open("ab") as log:
-            host.etcd = self._spawn(name, self.command(name), cwd=host.folder, stdout=log, stderr=log)
+        super().server_start(name, cwd=self.folder / name)
 
     def _supervise(self, name):
-        while self.hosts[name].etcd.wait() != -signal.SIGKILL and not self._is_over.wait(1):
+        while self.servers[name].wait() != -signal.SIGKILL and not self._is_over.wait(1):
             self.restarts.append(name)
             self._launch(name)
 
@@ -66,7 +65,7 @@ class ControllerBed(Bed):
             self._written_at_s[name].append(time.monotonic())
 
     def request(self, name, method, path, port=0, body=None):
-        with closing(HTTPConnection(self.hosts[name].address, port or self.port, timeout=120)) as connection:
+        with closing(HTTPConnection(address_of(name), port or self.port, timeout=120)) as connection:
             connection.request(method, path, body, {"Content-Type": "text/plain"} if body else {})
             response = connection.getresponse()
             if response.status >= 300:
@@ -75,7 +74,7 @@ class ControllerBed(Bed):
 
     def responses(self, *paths):
         """Return what each running member responds."""
-        running = [name for name, host in self.hosts.items() if host.etcd.poll() is None]
+        running = [name for name, server in self.servers.items() if server.poll() is None]
         return {
             name: {path: json.loads(self.request(name, "GET", path)) for path in paths} for name in running
         }
@@ -91,13 +90,11 @@ class ControllerBed(Bed):
         )
         if self._has_written(since_s):
             return True
-        for host in self.hosts.values():
-            host.etcd.send_signal(signal.SIGSTOP)
-            shutil.rmtree(host.folder / "state")
-        for host in self.hosts.values():
-            host.etcd.send_signal(signal.SIGKILL)
-        for name, host in self.hosts.items():
-            host.etcd.wait()
+        for name, server in self.servers.items():
+            server.send_signal(signal.SIGSTOP)
+            shutil.rmtree(self.folder / name / "state")
+        self.kill(*self.names)
+        for name in self.names:
             self._launch(name)
             threading.Thread(target=self._supervise, args=(name,), daemon=True).start()
         self.until_writable()
@@ -122,11 +119,11 @@ class OpenDaylightBed(ControllerBed):
 
     def command(self, name):
         jars = Path(os.environ["CONTROLLERS"]) / "opendaylight"
-        jolokia = f"host={self.hosts[name].address},port={self.port},discoveryEnabled=false"
+        jolokia = f"host={address_of(name)},port={self.port},discoveryEnabled=false"
         return [
             f"{os.environ['JDK_HOME']}/bin/java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
             "-cp", f"{jars}:{jars}/lib/*", f"-javaagent:{jars}/jolokia-agent-jvm-javaagent.jar={jolokia}",
-            "Member", name[1:], *(host.address for host in self.hosts.values()),
+            "Member", name[1:], *map(address_of, self.names),
         ]  # fmt: skip
 
     def write_once(self, name):
@@ -137,17 +134,17 @@ class AtomixBed(ControllerBed):
     port = 5678
 
     def endpoints(self):
-        return [*map(self.url, self.hosts)]
+        return [*map(self.url, self.names)]
 
     def command(self, name):
-        nodes = {one: {"id": one, "address": f"{host.address}:5679"} for one, host in self.hosts.items()}
+        nodes = {one: {"id": one, "address": f"{address_of(one)}:5679"} for one in self.names}
         group = {"type": "raft", "partitionSize": 3, "members": [*nodes]}
         settings = {
             "cluster": {"node": nodes[name], "discovery": {"type": "bootstrap", "nodes": [*nodes.values()]}},
             "managementGroup": group | {"partitions": 1},
             "partitionGroups": {"raft": group | {"partitions": 3}},
         }
-        (self.hosts[name].folder / "node.conf").write_text(json.dumps(settings))
+        (self.folder / name / "node.conf").write_text(json.dumps(settings))
         return [os.environ["ATOMIX"], "-c", "node.conf"]
 
     def write_once(self, name):

@@ -11,8 +11,11 @@ from apps.cluster.engine.repairs import RepairKind
 from apps.cluster.engine.values import FindingKind
 from apps.cluster.models import Cluster
 from nfvportal.portal.alarms.models import Alarm
+from tests.bed.faults import dropped
+from tests.bed.members import cut_between
+from tests.bed.network import HERE
 from tests.device.cluster.agent.relay_states import relayed, states
-from tests.device.cluster.etcd_bed import etcd_bed
+from tests.device.cluster.monitoring import monitored
 from tests.external.controllers.beds import AtomixBed, OpenDaylightBed, needs_controllers, record
 from tests.support.waiting import wait_until
 
@@ -32,13 +35,12 @@ NO_LARGE_PACKETS = [f"{rule} ip length > 400" for rule in FAULTS["both ways"]]
 
 def cut(bed, pair, rules, *, has_portal=True):
     """Keep a fault for ``CUT_S``, and return when it began."""
-    bed.rule(*(f"{rule.format(*pair)} drop" for rule in rules))
-    started_s = time.monotonic()
-    while time.monotonic() - started_s < CUT_S:
-        if has_portal:
-            bed.step()
-        time.sleep(0.5)
-    bed.heal()
+    with dropped(HERE, "inet", "forward", *(rule.format(*pair) for rule in rules)):
+        started_s = time.monotonic()
+        while time.monotonic() - started_s < CUT_S:
+            if has_portal:
+                bed.step()
+            time.sleep(0.5)
     return started_s
 
 
@@ -48,7 +50,7 @@ def leadership(bed):
 
 
 def test_opendaylight_does_not_notice_ten_cuts():
-    with etcd_bed(3, kind=OpenDaylightBed) as bed:
+    with monitored(3, kind=OpenDaylightBed) as bed:
         bed.register(kind="opendaylight", automatic=[RepairKind.RELAY])
         line = bed.until(lambda line: states(line) == ["working"] * 3, "all detours work")
         assert len([leader for _, leader in line.shards if leader]) == 6
@@ -62,7 +64,7 @@ def test_opendaylight_does_not_notice_ten_cuts():
 
 
 def test_opendaylight_does_not_notice_the_loss_of_large_packets_on_any_link():
-    with etcd_bed(3, kind=OpenDaylightBed) as bed:
+    with monitored(3, kind=OpenDaylightBed) as bed:
         bed.register(kind="opendaylight", automatic=[RepairKind.RELAY])
         before, alarms = leadership(bed), Alarm.objects.filter(lasts=True)
         for pair in PAIRS:
@@ -78,7 +80,7 @@ def test_opendaylight_does_not_notice_the_loss_of_large_packets_on_any_link():
 
 
 def test_without_a_repair_each_cut_of_opendaylight_is_one_incident():
-    with etcd_bed(3, kind=OpenDaylightBed) as bed:
+    with monitored(3, kind=OpenDaylightBed) as bed:
         bed.register(kind="opendaylight")
         for _, pair, fault in CUTS:
             bed.until(lambda line: line.state == "up", "it is healthy")
@@ -93,15 +95,15 @@ def test_without_a_repair_each_cut_of_opendaylight_is_one_incident():
 
 
 def test_opendaylight_is_down_without_its_followers():
-    with etcd_bed(3, kind=OpenDaylightBed) as bed:
+    with monitored(3, kind=OpenDaylightBed) as bed:
         bed.register(kind="opendaylight")
         bed.until(
             lambda line: len([leader for _, leader in line.shards if leader]) == 6, "all shards have leaders"
         )
         healthy = bed.responses(SHARDS)
         survivor = f"m{bed.cluster.leader[-1]}"
-        for name in bed.hosts.keys() - {survivor}:
-            bed.hosts[name].etcd.kill()
+        for name in {*bed.names} - {survivor}:
+            bed.servers[name].kill()
         line = bed.until(
             lambda line: line.responding_count == 1 and line.state == "down", "the quorum is lost"
         )
@@ -111,16 +113,15 @@ def test_opendaylight_is_down_without_its_followers():
 
 @pytest.mark.skipif("ATOMIX" not in os.environ, reason="ATOMIX does not name an atomix-agent")
 def test_atomix_is_diagnosed_and_then_relayed():
-    with etcd_bed(3, kind=AtomixBed) as bed:
+    with monitored(3, kind=AtomixBed) as bed:
         bed.register(kind="atomix")
-        bed.drop("m1", "m2")
-        line = bed.until(lambda line: line.state == "down", "the cut is found")
-        assert (line.findings[0].kind, line.findings[0].members) == (
-            FindingKind.PARTIAL_PARTITION,
-            ("m1", "m2"),
-        )
-        record("atomix", {"cut": bed.responses("/v1/cluster/node", "/v1/cluster/nodes")})
-        bed.heal()
+        with cut_between("m1", "m2"):
+            line = bed.until(lambda line: line.state == "down", "the cut is found")
+            assert (line.findings[0].kind, line.findings[0].members) == (
+                FindingKind.PARTIAL_PARTITION,
+                ("m1", "m2"),
+            )
+            record("atomix", {"cut": bed.responses("/v1/cluster/node", "/v1/cluster/nodes")})
         bed.until_writable()
         bed.until(lambda line: line.state == "up", "it has recovered")
         Cluster.objects.update(automatic=[RepairKind.RELAY])

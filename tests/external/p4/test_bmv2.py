@@ -16,9 +16,10 @@ from apps.cluster.agent.raft.codec import encode_message
 from apps.cluster.agent.raft.wire import Kind, Wire
 from apps.cluster.agent.switches.bmv2 import THRIFT_PORT, cli
 from apps.cluster.engine.raft.protocol import AppendReply
-from nfvportal.datapath.linux.syscalls import inside_network
+from tests.bed.faults import unplugged
+from tests.bed.network import HERE, at, attach
+from tests.bed.p4 import SWITCH, needs_p4, p4_cluster
 from tests.device.cluster.agent.raft_bed import KEY, Histories
-from tests.device.cluster.p4_bed import needs_p4, p4_cluster
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.confined import assert_confined
 from tests.support.waiting import PATIENCE_S, eventually, wait_until
@@ -30,7 +31,7 @@ ETH_P_ALL, KIND_AT = 3, 45
 async def leader_sends(client, network):
     """Write once, and return the kinds of the datagrams in which the entry reaches the switch."""
     value, kinds = secrets.token_hex(8), []
-    with inside_network(network.switch_space):
+    with at(SWITCH):
         capture = socket.socket(
             socket.AF_PACKET, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.htons(ETH_P_ALL)
         )
@@ -73,9 +74,8 @@ def test_histories_stay_linearizable_through_faults_of_members_links_and_switch(
             bed.start(place)
 
         async def cut(place):
-            network.set_link(place, False)
-            await progress()
-            network.set_link(place, True)
+            with unplugged(network.machines[place], "lan0"):
+                await progress()
 
         async def change_members(names):
             await admin.change_members(names)
@@ -89,8 +89,10 @@ def test_histories_stay_linearizable_through_faults_of_members_links_and_switch(
 
         async def withhold_all():
             """The worst entries: every acknowledgement that advances is withheld."""
-            with inside_network(network.switch_space):
-                cli("".join(f"table_modify members from_member {at} 0 {at} 2 0\n" for at in range(5)))
+            with at(SWITCH):
+                cli(
+                    "".join(f"table_modify members from_member {place} 0 {place} 2 0\n" for place in range(5))
+                )
             await progress(is_assisted=False)
             await restart_switch()
 
@@ -155,8 +157,8 @@ def test_only_acknowledgements_that_a_quorum_has_made_redundant_are_withheld(tmp
         bed.kill(*bed.processes)
         network.load(bed.names)
         wires = []
-        for name, space in zip(bed.names, network.spaces, strict=True):
-            with inside_network(space):
+        for name, machine in zip(bed.names, network.machines, strict=True):
+            with at(machine):
                 wires.append(Wire(name, KEY, 1))
         leader = wires[0]
         leader.socket.settimeout(PATIENCE_S)
@@ -175,16 +177,11 @@ def test_the_switch_is_confined_and_takes_commands_only_from_the_agent(tmp_path)
     with p4_cluster(tmp_path, 3) as (network, bed):
         network.load(bed.names)
         assert_confined(network.switch.process.pid(), "net_raw")
-        ip(f"link add admin type veth peer name admin netns /proc/{os.getpid()}/fd/{network.switch_space}")
-        ip("address add 192.0.2.1/24 dev admin")
-        ip("link set admin up")
-        with inside_network(network.switch_space):
-            ip("address add 192.0.2.2/24 dev admin")
-            ip("link set admin up")
+        attach(SWITCH, "admin", "192.0.2.2/24", HERE, "admin", "192.0.2.1", is_default=False)
         wait_until(lambda: subprocess.run(["ping", "-c1", "-W1", "192.0.2.2"]).returncode == 0, "a route")
         with pytest.raises(TimeoutError), closing(socket.create_connection(("192.0.2.2", THRIFT_PORT), 1)):
             pass
-        with inside_network(network.switch_space):
+        with at(SWITCH):
             cli("reset_state\n")
         with pytest.raises(OSError, match="lost its table entries"):
             network.counters()
@@ -201,8 +198,8 @@ def test_the_switch_runs_without_a_port_until_it_exists(tmp_path):
         network.load(bed.names)
         assert (network.switch.missing_ports, network.switch.process.pid()) == (["spare"], pid)
         wait_until(lambda: network.counters()["probes"], "the switch assists")
-        with inside_network(network.switch_space):
+        with at(SWITCH):
             ip("link add spare type veth peer name spare-far")
         network.reconcile()
-        with inside_network(network.switch_space):
+        with at(SWITCH):
             assert ("spare" in cli("show_ports\n"), network.switch.missing_ports) == (True, [])

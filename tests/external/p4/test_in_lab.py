@@ -3,8 +3,8 @@
 import json
 import sys
 
+from tests.bed.p4 import needs_p4
 from tests.bed.portal import whole_portal
-from tests.device.cluster.p4_bed import needs_p4
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = needs_p4

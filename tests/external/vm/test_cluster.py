@@ -9,7 +9,7 @@ from nfvportal.sdk import Store, StoreError
 from tests.external.vm.branch import GATEWAY, Branch
 from tests.external.vm.images import package_of
 from tests.external.vm.waiting import wait_for
-from tests.support.store_bed import succeeds
+from tests.support.store_requests import succeeds
 
 NEIGHBOURS = {"store-1": "10.11.1.21", "store-2": "10.11.1.22"}
 LOG_IN = (

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from nfvportal.lab.programs import find_etcd
 from nfvportal.sdk import Store
 from tests import CHECKOUT
 from tests.bed.agents import with_packages
@@ -13,7 +14,7 @@ from tests.bed.faults import portal_frozen
 from tests.bed.processes import run
 from tests.bed.traffic import mirrored
 from tests.support.nf_packages import Environment
-from tests.support.store_bed import ETCD, succeeds
+from tests.support.store_requests import succeeds
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.long
@@ -48,7 +49,7 @@ def deploy_cluster(operator, backend, members, path):
 def test_the_block_list_reaches_all_sites_while_the_portal_is_stopped(bed, operator, tmp_path):
     environment = Environment(tmp_path / "python")
     bed.outside(environment.install, CHECKOUT / "examples/block_list")
-    environment.python.with_name("etcd").symlink_to(ETCD)
+    environment.python.with_name("etcd").symlink_to(find_etcd())
     members = [{"device": site, "address": cable_box(site)} for site in SITES]
     devices = enrol_firewalls(bed, environment)
     for backend in BACKENDS:

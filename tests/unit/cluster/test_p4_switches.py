@@ -17,7 +17,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.portal.inventory.seeds import seed_demo
-from tests.device.cluster.bed_agent import Context
+from tests.device.cluster.agent.role_context import Context
 from tests.support.configuration import rejected
 from tests.support.consensus import API
 from tests.support.devices import desired_spec, device_id
@@ -163,7 +163,7 @@ def test_the_portal_does_not_poll_members_that_run_in_the_lab(assisted, settings
 def test_the_agent_names_a_missing_tool(tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(InvalidInputError, match="p4c is not on the agent's PATH"):
-        asyncio.run(P4Switch(Context(tmp_path)).apply({"ports": ["eth1"]}))
+        asyncio.run(P4Switch(Context("switch", tmp_path)).apply({"ports": ["eth1"]}))
 
 
 def test_a_failed_switch_raises_an_alarm(assisted):

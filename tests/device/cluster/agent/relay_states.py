@@ -1,15 +1,17 @@
 """Reads the state of prepared relays."""
 
-import json
+from itertools import permutations
+
+from tests.bed.members import ROLE, address_of
+from tests.bed.network import ip
 
 
 def relayed(bed):
     """Return the pairs whose TCP traffic the kernels send into a tunnel."""
     return {
         (name, peer)
-        for name in bed.hosts
-        for peer, host in bed.hosts.items()
-        if "nfvrelay" in bed.run(name, "ip", "route", "get", host.address, "ipproto", "6")
+        for name, peer in permutations(bed.names, 2)
+        if "nfvrelay" in ip(name, f"route get {address_of(peer)} ipproto 6")
     }
 
 
@@ -19,7 +21,5 @@ def states(line):
 
 def reported_detours(bed):
     """Return every report of the agents that has a detour in use."""
-    samples = (
-        line for host in bed.hosts.values() for line in (host.folder / "samples").read_text().split("\n")[:-1]
-    )
-    return [report for line in samples if (report := json.loads(line)["detours"][0])["active"]]
+    reports = [row["detours"] for agent in bed.agents.values() for row in agent.rows(ROLE, "detours")]
+    return [report for report in reports if report["active"]]

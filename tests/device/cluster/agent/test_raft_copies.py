@@ -1,10 +1,9 @@
 """One datagram of a leader reaches all followers, on one device and over Ethernet, and nobody else's is copied."""
 
-import os
-
 from apps.cluster.agent.raft.copies import Copies
 from apps.cluster.agent.raft.wire import Kind, Wire
-from nfvportal.datapath.linux.syscalls import inside_network, new_network, offloads_off
+from nfvportal.datapath.linux.syscalls import offloads_off
+from tests.bed import network
 from tests.device.cluster.agent.kernel_help import introduced, skip_without_programs
 from tests.device.cluster.agent.raft_bed import KEY, free_names
 from tests.device.in_namespace import in_namespace, ip
@@ -50,15 +49,13 @@ def test_members_over_ethernet() -> None:
     offloads_off("lan")  # so that checksums are computed, and checked
     followers = []
     for number in (1, 2, 3):
-        space = new_network()
-        far = f"/proc/{os.getpid()}/fd/{space}"
-        ip(f"link add port{number} type veth peer name lan0 netns {far}")
+        network.add_machines(name := f"m{number}")
+        network.wire(network.HERE, f"port{number}", name, "lan0")
         ip(f"link set port{number} master lan up")
         offloads_off(f"port{number}")
-        with inside_network(space):
+        with network.at(name):
             offloads_off("lan0")
             ip(f"address add 10.9.0.{number}/24 dev lan0")
-            ip("link set lan0 up")
             followers.append(Wire(f"10.9.0.{number}:4750", KEY, number))
     leader, names = Wire("10.9.0.9:4750", KEY, 9), [wire.name for wire in followers]
 

@@ -12,26 +12,30 @@ from apps.cluster.agent.switches.spec import parse_switch_spec
 from apps.cluster.engine.routes.adjacency import PORT
 from apps.cluster.engine.routes.planner import arborescence_routes
 from nfvportal.common.errors import InvalidInputError
+from tests.bed.switches import ROLE, Switches, connected_pairs
 from tests.device.cluster.agent.switch_specs import GOOD, change
-from tests.device.cluster.switch_network import SwitchNetwork, connected_pairs, switch_network
 from tests.device.in_namespace import add_wire, in_namespace
 from tests.support.examples import examples
 from tests.support.waiting import wait_until
 from tests.unit.cluster.engine.routes.networks import K33, delay_ms
 
+IDLE = {"bypassed": [], "rerouted": [], "unreachable": [], "error": ""}
 LINK = {"address": "10.1.0.1", "cost_us": 1000, "key": "k" * 32}
 SPEC = change(GOOD, "clusters.0.fallback", {"switch_count": 2, "attached": [], "links": {"x": LINK}})
 
 
-def wait_connected(switches: SwitchNetwork, failed) -> None:
-    pairs = connected_pairs(K33, failed)
-    wait_until(
-        lambda: all(switches.delivered(pairs) == pairs for _ in range(20)), f"delivery without {failed}"
-    )
+def wait_connected(switches, failed) -> None:
+    wait_until(lambda: all(switches.all_arrive(failed) for _ in range(20)), f"delivery without {failed}")
+
+
+def status(agent):
+    """Return the last report of fallback routing."""
+    rows = agent.rows(ROLE, "fallback")
+    return rows[-1]["fallback"] if rows else {}
 
 
 @in_namespace
-def test_members_reconnect_after_failures_that_defeat_the_static_routes() -> None:
+def test_members_reconnect_after_failures_that_defeat_the_static_routes(tmp_path) -> None:
     routes = arborescence_routes(K33, effort=2_000)
     harmful = [
         failed
@@ -39,27 +43,28 @@ def test_members_reconnect_after_failures_that_defeat_the_static_routes() -> Non
         if any(delay_ms(K33, routes, *pair, failed) is None for pair in connected_pairs(K33, failed))
     ]
     kinds = cycle(("carrier", "silent", "one-way"))
-    with switch_network(K33, routes) as switches:
-        wait_until(switches.is_idle, "all neighbours are adjacent")
+    switches = Switches(K33)
+    with switches.agents(tmp_path, routes) as agents:
+        for name, agent in agents.items():
+            idle = {**IDLE, "adjacent": sorted(switches.ports[name])}
+            wait_until(lambda agent=agent, idle=idle: status(agent) == idle, "all neighbours are adjacent")
         planned = switches.kernel_routes()
         for index, failed in enumerate(Random(1).sample(harmful, examples(9))):
-            faults = dict(zip(failed, kinds, strict=False))
-            switches.set_faults(faults)
-            wait_connected(switches, failed)
-            if index == 0:  # the later sets depend on the restarted agent
-                rerouting = wait_until(
-                    lambda: [name for name in K33.switches if switches.status(name)["rerouted"]], "a report"
-                )
-                switches.kill(rerouting[0])
-                switches.start(rerouting[0])
-            switches.set_faults(faults, False)
+            with switches.failed(dict(zip(failed, kinds, strict=False))):
+                wait_connected(switches, failed)
+                if index == 0:  # the later sets depend on the restarted agent
+                    rerouting, *_ = wait_until(
+                        lambda: [agent for agent in agents.values() if status(agent)["rerouted"]], "a report"
+                    )
+                    rerouting.stop()
+                    rerouting.start("--roles", ROLE)
             wait_until(
                 lambda: switches.kernel_routes() == planned, "the planned routes are back", every_s=0.1
             )
 
-        switches.set_faults(dict.fromkeys(switches.ports["s1"], "carrier"))
-        wait_until(lambda: switches.status("s2")["unreachable"] == ["at s1"], "the partition is reported")
-        wait_connected(switches, switches.ports["s1"])
+        with switches.failed(dict.fromkeys(switches.ports["s1"], "carrier")):
+            wait_until(lambda: status(agents["s2"])["unreachable"] == ["at s1"], "the partition is reported")
+            wait_connected(switches, switches.ports["s1"])
 
 
 @in_namespace

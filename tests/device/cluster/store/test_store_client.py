@@ -5,13 +5,11 @@ import os
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
 from itertools import count
 from random import Random
 
 import pytest
 
-from nfvportal.datapath.linux.syscalls import inside_network
 from nfvportal.sdk import (
     Entry,
     LockTimeoutError,
@@ -20,37 +18,33 @@ from nfvportal.sdk import (
     UncertainWriteError,
     VersionConflictError,
 )
+from tests.bed.faults import dropped
+from tests.bed.members import NAMES, Members, isolated
+from tests.bed.network import HERE, private_namespaces
 from tests.device.cluster.agent.raft_bed import Histories
 from tests.support.examples import repetitions
-from tests.support.store_bed import ADDRESSES, CLIENTS, store_bed, succeeds
+from tests.support.store_requests import succeeds
 from tests.support.waiting import PATIENCE_S, wait_until
 from tests.unit.cluster.agent.linearizability import Operation
 
 pytestmark = [
     pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("nft"), reason="needs root and nftables"),
 ]
-PLACES = range(len(ADDRESSES))
 
 
 @pytest.fixture(scope="module", params=["etcd", "raft"])
 def cluster(request, tmp_path_factory):
-    with store_bed(request.param, tmp_path_factory.mktemp("store")) as bed:
-        yield bed
+    with private_namespaces(), Members(tmp_path_factory.mktemp("store"), backend=request.param) as members:
+        for name in NAMES:
+            members.server_start(name)
+        yield members
 
 
 @pytest.fixture
 def store(cluster):
-    with inside_network(cluster.network), Store(cluster.connection(), timeout_s=PATIENCE_S) as store:
-        wait_until(lambda: succeeds(store.get, "ready"), "the cluster has a leader")
+    with Store(cluster.connection(), timeout_s=PATIENCE_S) as store:
+        wait_until(lambda: succeeds(store.put, "ready", "yes"), "the cluster takes writes")
         yield store
-
-
-@contextmanager
-def responses_dropped(cluster):
-    with ExitStack() as cuts:
-        for place in PLACES:
-            cuts.enter_context(cluster.cut(place, destinations=[CLIENTS]))
-        yield
 
 
 def test_compare_and_set_and_prefixes(store):
@@ -99,7 +93,7 @@ def test_a_watch_sees_an_expiry_which_a_renewed_lock_outlasts(store):
 def test_lost_responses_make_a_write_uncertain_and_end_a_lock(cluster, store):
     with Store(cluster.connection(), timeout_s=0.3) as hasty, store.lock("lost", ttl_s=1) as lock:
         wait_until(lambda: succeeds(hasty.put, "warm", ""), "the client is connected")
-        with responses_dropped(cluster):
+        with dropped(HERE, "inet", "input", ""):
             with pytest.raises(UncertainWriteError):
                 hasty.put("unconfirmed", "applied", if_version=0)
             with Store(cluster.connection(), timeout_s=0.3) as late, pytest.raises(StoreUnavailableError):
@@ -159,14 +153,13 @@ def test_histories_stay_linearizable_and_watches_catch_up_under_kills_and_cuts(c
         try:
             for _ in range(repetitions(1, long=5)):
                 progress()
-                for place in PLACES:  # one of them is the leader; clients still reach it
-                    peers = set(ADDRESSES) - {ADDRESSES[place]}
-                    with cluster.cut(place, peers, peers):
+                for name in NAMES:  # one of them is the leader
+                    with isolated(name):
                         progress()
-                for killed in ([0], [1], [2], PLACES):
+                for killed in (["m1"], ["m2"], ["m3"], NAMES):
                     cluster.kill(*killed)
-                    for place in killed:
-                        cluster.start(place)
+                    for name in killed:
+                        cluster.server_start(name)
                     progress()
             histories.is_over = True
             for client in clients:

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import json
-import os
 import socket
 import ssl
 import subprocess
@@ -19,12 +18,13 @@ from nfvportal.agent.roles import ROLES, ROLLING_BACK
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.common import wire
 from nfvportal.datapath.linux.commands import ProgramMissingError, find_program, run_command
-from nfvportal.datapath.linux.syscalls import inside_network, new_network
+from tests.bed import network
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.web import eventually
 from tests.unit.nfvportal.agent.echo import Echo
 
 SERVER, URL, ROLE = "192.0.2.2", "wss://portal.test", "test.firewall"
+PROVIDER = "provider"
 FASTER = {
     "path_watch.CHECK_EVERY_S": 0.1, "path_watch.FAILBACK_EVERY_S": 0.1, "path_watch.ADDRESSES_SETTLE_S": 0.05,
     "portal.HEAD_START_S": 0.3, "portal.OPEN_TIMEOUT_S": 1.5, "portal_names.RESOLVE_WITHIN_S": 1.0,
@@ -53,24 +53,22 @@ class Bed:
     """The provider side, and the frames that the portal has received."""
 
     def __init__(self, folder):
-        self.folder, self.far, self.frames, self.desired = folder, new_network(), [], None
+        self.folder, self.frames, self.desired = folder, [], None
+        network.add_machines(PROVIDER)
         for n in (1, 2):
-            ip(f"link add wan{n} up type veth peer name isp{n} netns /proc/{os.getpid()}/fd/{self.far}")
+            network.wire(network.HERE, f"wan{n}", PROVIDER, f"isp{n}")
             ip(f"address add 192.168.{n}.2/24 dev wan{n}")
+            network.ip(PROVIDER, f"address add 192.168.{n}.1/24 dev isp{n}")
             Path(f"/proc/sys/net/ipv4/conf/wan{n}/rp_filter").write_text("1")
-            with inside_network(self.far):
-                ip(f"address add 192.168.{n}.1/24 dev isp{n}")
-                ip(f"link set isp{n} up")
         ip("route add default via 192.168.1.1")
         ip("route add default via 192.168.2.1 table 102")
-        with inside_network(self.far):
-            ip("link set lo up")
+        with network.at(PROVIDER):
             ip(f"address add {SERVER} dev lo")
             Path("/proc/sys/net/ipv4/conf/all/arp_ignore").write_text("1")  # the router is really needed
             self.listener = socket.create_server((SERVER, 443))
 
     def cut(self, match):
-        with inside_network(self.far):
+        with network.at(PROVIDER):
             drop(match)
 
     def serve(self):
@@ -185,7 +183,7 @@ def test_dns_and_downloads_over_the_second_uplink(tmp_path, names):
         pytest.skip(str(error))
     bed = Bed(tmp_path)
     names.clear()
-    with inside_network(bed.far):
+    with network.at(PROVIDER):
         dns = subprocess.Popen(
             [*command, f"--host-record=real.test,{SERVER}", "--cname=portal.test,real.test"]
         )
@@ -251,7 +249,7 @@ def test_a_gateway_undoes_a_firewall_that_closes_its_management_tunnel(tmp_path)
 
     bed = Bed(tmp_path)
     tunnel(2, 1)
-    with inside_network(bed.far):
+    with network.at(PROVIDER):
         tunnel(1, 2)
     ip(f"route add {SERVER} via 172.16.0.1")
     bed.cut(f"iifname != vx0 ip daddr {SERVER}")

@@ -1,18 +1,19 @@
 """Installing the service and uninstalling the agent, in a real kernel. ``tests/external/vm`` does both with systemd."""
 
+import signal
 import subprocess
 import sys
 
 import pytest
 
 from nfvportal.agent import uninstall as uninstalling
-from nfvportal.agent.files import replace_json
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import settings_record, uninstall
 from nfvportal.datapath.linux.nftables import nft
 from nfvportal.datapath.linux.sysctls import managed_sysctls, read_sysctl
+from tests.bed.offline import OfflineAgent
+from tests.bed.wan_specs import spec_of
 from tests.device.in_namespace import add_wire, in_namespace, ip
-from tests.device.wan.agent.tunnel_bed import spec_of
 from tests.support.systemd import running_systemd
 from tests.support.waiting import wait_until
 
@@ -28,11 +29,6 @@ def network():
     return shown, nft("list ruleset"), managed_sysctls()
 
 
-def agent_start(service):
-    options = ["--device", "a", "--portal", "none", "--state-dir", service.state_dir]
-    return subprocess.Popen([sys.executable, "-m", "nfvportal.agent", *options])
-
-
 @in_namespace
 def test_uninstalling_restores_the_machine_and_keeps_other_files(tmp_path, monkeypatch):
     monkeypatch.setattr(uninstalling, "_kernel_cache_delete", lambda: None)
@@ -46,17 +42,16 @@ def test_uninstalling_restores_the_machine_and_keeps_other_files(tmp_path, monke
         for name in ("agent.zip", "token", "signing_keys", "notes.txt"):
             (tmp_path / name).touch()
         spec = spec_of("a", PEER_KEY) | {"internet": {"mode": "local", "targets": ["192.0.2.6"]}}
-        replace_json(service.state_dir / "desired.json", {"wan.gateway": {"revision": 1, "spec": spec}})
-        with agent_start(service) as agent:
-            try:
-                wait_until(lambda: read_sysctl("net/ipv4/ip_forward") == "1", "the gateway forwards")
-                assert "nfvportal_guard_internet" in nft("list tables")
-                with pytest.raises(SystemExit, match=f"still runs as process {agent.pid}"):
-                    uninstall(service, deletes_data=False)
-            finally:
-                agent.terminate()
-        uninstall(service, deletes_data=False)
-        assert network() == before
+        with OfflineAgent("a", service.state_dir) as agent:
+            agent.want("wan.gateway", spec)
+            agent.start()
+            wait_until(lambda: read_sysctl("net/ipv4/ip_forward") == "1", "the gateway forwards")
+            assert "nfvportal_guard_internet" in nft("list tables")
+            with pytest.raises(SystemExit, match=f"still runs as process {agent.process.pid}"):
+                uninstall(service, deletes_data=False)
+            agent.stop(signal.SIGTERM, keeps_children=True)
+            uninstall(service, deletes_data=False)
+            assert network() == before
         assert files_of(tmp_path) == {tmp_path / "notes.txt"}
 
 

@@ -15,7 +15,7 @@ from nfvportal.datapath.linux.commands import run_command
 from nfvportal.lab.programs import find_etcd
 from nfvportal.sdk import Store
 from tests.support.etcd import free_port
-from tests.support.store_bed import succeeds
+from tests.support.store_requests import succeeds
 from tests.support.waiting import wait_until
 
 TOOL_WITH_BUMP = """#!/bin/sh

@@ -9,7 +9,7 @@ from nfvportal.sdk import Store, StoreAccessError, StoreUnavailableError
 from nfvportal.sdk.store.etcd import EtcdBackend
 from nfvportal.sdk.store.etcd_gateway import Gateway
 from tests.support.etcd import free_port, member_run
-from tests.support.store_bed import succeeds
+from tests.support.store_requests import succeeds
 from tests.support.waiting import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.slow

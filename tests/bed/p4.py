@@ -1,46 +1,44 @@
-"""Raft members, each in a network namespace, behind a real BMv2 switch. Needs a network namespace of its own."""
+"""Topology: Raft members behind a real BMv2 switch, in 10.50.0.0/24.
 
-import os
+m1 -- port1 --+
+m2 -- port2 --+-- switch -- last port -- HERE: the clients
+m3 -- port3 --+
+"""
+
 import shutil
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import pytest
 
 from apps.cluster.agent.switches.bmv2 import TOOLS, Bmv2
 from apps.cluster.formats.p4 import P4Cluster, P4Member, P4Spec
-from nfvportal.datapath.linux.commands import run_command
-from nfvportal.datapath.linux.syscalls import inside_network, new_network, offloads_off, set_interface_up
+from nfvportal.datapath.linux.syscalls import offloads_off
+from tests.bed.network import HERE, add_machines, at, ip, wire
 from tests.device.cluster.agent.raft_bed import RaftBed
 
 MISSING = ", ".join(name for name in TOOLS if not shutil.which(name))
 needs_p4 = pytest.mark.skipif(bool(MISSING), reason=f"not on PATH: {MISSING}; see docs/cluster/p4-switch.md")
 UDP_PORT = 4750
+SWITCH = "switch"
 
 
 class P4Network:
-    """The calling thread's namespace is that of the clients. Member N, counted from 0, is at port N + 1."""
+    """Create it in a bed. Member N, counted from 0, is at port N + 1."""
 
     def __init__(self, folder, count):
         self.names = tuple(f"10.50.0.{place + 1}:{UDP_PORT}" for place in range(count))
         self.ports = tuple(f"port{number}" for number in range(1, count + 2))
-        self.switch_space, self.spaces = new_network(), [new_network() for _ in self.names]
-        for place, space in enumerate(self.spaces):
-            with inside_network(space):
-                self._attach(place)
-        self._attach(count)
+        self.machines = tuple(f"m{number}" for number in range(1, count + 1))
+        add_machines(SWITCH, *self.machines)
+        for number, machine in enumerate((*self.machines, HERE), 1):
+            wire(machine, "lan0", SWITCH, f"port{number}")
+            ip(machine, f"address add 10.50.0.{number}/24 dev lan0")
+            with at(machine):
+                offloads_off("lan0")
         (folder / "switch").mkdir()
         self.switch = Bmv2(folder / "switch")
         self.switch.compile()
         self.spec = P4Spec(self.ports)
-
-    def _attach(self, place):
-        commands = (
-            f"link add lan0 type veth peer name {self.ports[place]} netns /proc/self/fd/{self.switch_space}",
-            f"address add 10.50.0.{place + 1}/24 dev lan0",
-            "link set lan0 up",
-        )
-        run_command(["ip", "-batch", "-"], "\n".join(commands), pass_fds=(self.switch_space,))
-        offloads_off("lan0")
 
     def load(self, names):
         """Have the switch run and assist a cluster of these members; without any, it only forwards."""
@@ -51,17 +49,12 @@ class P4Network:
         self.reconcile()
 
     def reconcile(self):
-        with inside_network(self.switch_space):
-            set_interface_up("lo", True)
+        with at(SWITCH):
             self.switch.reconcile(self.spec)
 
     def counters(self):
-        with inside_network(self.switch_space):
+        with at(SWITCH):
             return self.switch.counters(self.spec)[0]
-
-    def set_link(self, place, is_up):
-        with inside_network(self.spaces[place]):
-            set_interface_up("lan0", is_up)
 
 
 @contextmanager
@@ -71,7 +64,7 @@ def p4_cluster(folder, count, steps="switch", bed_class=RaftBed):
 
     class Bed(bed_class):
         def start(self, place, most_bytes=0):
-            with inside_network(network.spaces[place]):
+            with at(network.machines[place]):
                 super().start(place, most_bytes)
 
     try:
@@ -79,6 +72,3 @@ def p4_cluster(folder, count, steps="switch", bed_class=RaftBed):
             yield network, bed
     finally:
         network.switch.process.stop()
-        for space in (network.switch_space, *network.spaces):
-            with suppress(OSError):
-                os.close(space)
