@@ -14,6 +14,7 @@ import shutil
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -49,6 +50,7 @@ SHORT_TIMERS = {
     "apps.wan.engine.provider_health.HOLD_DOWNS_S": (1.0,),
     "apps.wan.agent.diagnostics.part.WATCH_EVERY_S": 2.0,
     "apps.wan.agent.gateway.RECONCILE_EVERY_S": 2.0,
+    "apps.wan.agent.internet.providers.MTU_INTERVAL_S": dict.fromkeys(product((False, True), repeat=2), 2.0),
     "apps.wan.agent.lan.name_servers.MISS_COUNT": 1,
     "apps.wan.agent.lan.name_servers.TIMEOUT_S": 1.0,
     "apps.wan.agent.usage.part.REPORT_EVERY_S": 0.5,

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from tests.bed.network import SOCKETS, inside, ip, on, wire
-from tests.bed.offline_wan import link_states, needs_root_and_wireguard, offline_wan, wait_proxy
+from tests.bed.offline_wan import SHORT_TIMERS, link_states, needs_root_and_wireguard, offline_wan, wait_proxy
 from tests.bed.processes import run
 from tests.bed.traffic import open_socket, passes
 from tests.bed.wan_specs import HUB, PORTS, ROLE, with_most_features
@@ -172,7 +172,8 @@ def test_the_kernel_state_returns_after_every_disturbance():
     names = list(DISTURBANCES) * repetitions(1, long=5)
     chance.shuffle(names)
     times_s = {"state": [], "links": []}
-    with offline_wan(has_nat=True) as wan:
+    timers = None if len(names) > len(DISTURBANCES) else SHORT_TIMERS  # a long run times the shipped ones
+    with offline_wan(has_nat=True, timers=timers) as wan:
         sites = wan.branch, wan.headquarters
         on("b-gw", "sysctl -qw net.ipv4.conf.all.rp_filter=1")
         wan.configure(has_proxy=True, targets=["203.0.113.1"], edit=with_most_features)

@@ -14,7 +14,7 @@ import pytest
 from nfvportal.agent.files import memory_folder
 from nfvportal.agent.lists import unpack
 from tests.bed.network import inside, on
-from tests.bed.offline_wan import FIBER, PORT, needs_root_and_wireguard, offline_wan, wait_proxy
+from tests.bed.offline_wan import FIBER, PORT, SHORT_TIMERS, needs_root_and_wireguard, offline_wan, wait_proxy
 from tests.bed.processes import run
 from tests.bed.traffic import connects, open_socket
 from tests.bed.wan_specs import HUB, ROLE, SERVER, lan
@@ -41,7 +41,7 @@ RECORDS = (
 @pytest.fixture(scope="module")
 def wan(tmp_path_factory):
     pid_file = tmp_path_factory.mktemp("dns") / "pid"
-    with offline_wan() as wan:
+    with offline_wan(timers=SHORT_TIMERS) as wan:
         for own, gateway in ((f"{GUEST}/24", GATEWAYS["guest"]), ("fd00:3::10/64 nodad", "fd00:3::1")):
             on("guest", f"ip address add {own} dev eth0")
             on("guest", f"ip route add default via {gateway}")
@@ -85,7 +85,8 @@ def filtered(wan, *names, **more):
 
 def ask(node, question, server=""):
     """Return the last record of the response, or else its status."""
-    text = run(*inside(node, "sh -c", f"dig +time=2 +tries=1 @{server or GATEWAYS[node]} {question} || true"))
+    command = f"dig +time=2 +tries=1 @{server or GATEWAYS[node]} {question}"
+    text = run(*inside(node, *command.split()), may_fail=True)
     records = text.partition("ANSWER SECTION:\n")[2].partition("\n\n")[0]
     return (
         records.split()[-1]

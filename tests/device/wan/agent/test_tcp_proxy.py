@@ -165,6 +165,8 @@ def test_a_gateway_speaks_for_the_hosts_of_its_site_only(proxied: Branch) -> Non
         lambda: ask(proxied, "branch-legacy", "send", PORTS[0], 1) == "ConnectionRefusedError",
         "it is refused",
     )
+    switch(proxied)
+    assert_nothing_is_left(proxied)
 
 
 def test_what_is_carried_goes_on_when_the_proxy_is_switched_off(

@@ -12,7 +12,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux import daemons, detached
 from nfvportal.datapath.linux.commands import CommandTimeoutError
 from tests.bed.network import HERE, ip, on
-from tests.bed.offline_wan import HOST, link_states, needs_root_and_wireguard, offline_wan
+from tests.bed.offline_wan import HOST, SHORT_TIMERS, link_states, needs_root_and_wireguard, offline_wan
 from tests.bed.traffic import receive, transfer
 from tests.bed.wan_specs import HEADQUARTERS, HUB, PORTS, ROLE, spec_of
 from tests.device.in_namespace import add_wire, in_namespace
@@ -35,7 +35,7 @@ def test_each_link_has_its_tunnel_through_nat_and_a_branch_that_moves_is_followe
         tunnels = wan.headquarters.state(ROLE).get("tunnels", ())
         return [each["endpoint"].partition(":")[0] for each in tunnels if each["is_up"]]
 
-    with offline_wan(has_nat=True) as wan:
+    with offline_wan(has_nat=True, timers=SHORT_TIMERS) as wan:
         ip("a-gw", "route flush table 102", "route add default via 192.168.2.1 metric 2")
         wan.configure(None)
         assert_linked(wan)
