@@ -19,7 +19,7 @@ BYTES = 2_000_000
 PING = """
 import socket, sys
 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM, socket.IPPROTO_ICMP) as asking:
-    asking.settimeout(120)
+    asking.settimeout(float(sys.argv[3]) if sys.argv[3:] else 120)
     text = bytes(int(sys.argv[2]))
     asking.sendto(bytes((8, 0, 0, 0, 0, 0, 0, 1)) + text, (sys.argv[1], 0))
     answer = asking.recv(65535)

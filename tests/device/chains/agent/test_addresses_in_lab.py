@@ -20,7 +20,7 @@ from tests.bed.rack import Rack, rack
 from tests.device.chains.agent.rack_chains import ONE, chain_of
 from tests.device.chains.agent.rack_replies import PING, transfer
 from tests.support.chain_specs import Run, classifier_spec, in_sequence, server_spec
-from tests.support.waiting import wait_until
+from tests.support.waiting import PATIENCE_S, wait_until
 
 TOPOLOGY = Path(__file__).parents[3] / "support" / "segment.yml"
 HOSTS = ("host-1", "host-2")
@@ -153,7 +153,13 @@ def test_jumbo_frames_pass_once_the_fabric_takes_them(lab: Rack, mtu: int) -> No
             ip(lab, node, f"link set dev {interface} mtu {mtu}")
     for node in ("dc-classifier", ONE):
         ip(lab, node, f"link set dev fabric mtu {mtu + HEADER_BYTES}")
+
+    def passes_longest() -> bool:
+        for node in ("host-1", "router"):
+            ip(lab, node, "route flush cache")  # the classifier may have reported the former MTU
+        ping = [sys.executable, "-c", PING, OUTSIDE, str(mtu - 28), "1"]
+        return lab.lab.exec("host-1", ping, PATIENCE_S)["exit_code"] == 0
+
+    wait_until(passes_longest, "the forwarders have noticed the new MTU")
     results = transfer(lab, "host-1", "router", OUTSIDE)
     assert [(end["received"], end["is_right"]) for end in results] == [(2_000_000, True)] * 2
-    longest = lab.lab.exec("host-1", [sys.executable, "-c", PING, OUTSIDE, str(mtu - 28)], 130)
-    assert longest["exit_code"] == 0, longest

@@ -24,7 +24,7 @@ def fragments(port, payload):
         whole[:6]
         + ((start != starts[-1]) << 13 | start // 8).to_bytes(2)
         + whole[8:20]
-        + whole[20 + at :][:1200]
+        + whole[20 + start :][:1200]
         for start in starts
     ]
 
