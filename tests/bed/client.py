@@ -130,11 +130,11 @@ class Operator:
 
     def finish(self, job_id: str) -> Any:
         """Wait for a job, which must succeed; return its result."""
-        job = self._wait_ended(f"jobs/{job_id}")
+        job = self.wait_ended(f"jobs/{job_id}")
         assert job["state"] == "succeeded", job["error"]
         return job["result"]
 
-    def _wait_ended(self, path: str) -> Any:
+    def wait_ended(self, path: str) -> Any:
         def ended() -> Any:
             found = self.get(path)
             return found["state"] in ENDED and found
@@ -152,7 +152,7 @@ class Operator:
     def prune_to(self, configuration: dict[str, Any]) -> None:
         """Apply a configuration, and delete what its sections omit."""
         started = self.post("config/apply?prune=true&force=true", configuration)
-        run = self._wait_ended(f"config/runs/{started['id']}")
+        run = self.wait_ended(f"config/runs/{started['id']}")
         assert run["state"] == "succeeded", f"{run['error']}: {run['errors']}"
 
     def device_id(self, name: str) -> int:
@@ -204,6 +204,15 @@ class Operator:
     def failovers(self) -> dict[int, str]:
         """Return the link of every failover, by its id."""
         return {row["id"]: row["link"] for row in self.rows("wan/failovers")}
+
+    def wait_failover(self, link: str) -> dict[str, Any]:
+        """Wait until the portal has recorded a failure of a link that is not over; return the record."""
+
+        def lasting() -> list[dict[str, Any]]:
+            rows = self.rows("wan/failovers")
+            return [row for row in rows if row["link"] == link and row["restored_at_s"] is None]
+
+        return self.wait(lasting, f"a failover of {link}")[0]
 
     def wait_standing_by(self, site: str, gateway: str = "") -> str:
         """Wait until one of a site's gateways is the standby; return the active one."""

@@ -117,10 +117,13 @@ class ScriptedAgent:
         if not self.is_applying:
             return
         error = spec and self.error_of(spec)
+        context = HostedContext(self.name, role, self._folder, self._outbox, None, None, self._telemetry)
         if role == ROLE and spec and not error:
-            context = HostedContext(self.name, role, self._folder, self._outbox, None, None, self._telemetry)
             self.gateway = self.gateway or SteppedGateway(context)
             self.gateway.configure(spec)
             self.gateway.report_state()
+        if role == "chains.classifier" and spec and not error:
+            for path, epoch in spec["active"].items():
+                context.emit("chains.epoch_active", {"path": int(path), "epoch": epoch})
         answer = {"role": role, "revision": frame["revision"], "ok": not error, "error": error or None}
         self._replies.append({"type": "applied", **answer})

@@ -50,44 +50,21 @@ def test_killed_worker_loses_no_job(branch: BranchLab, worker: str) -> None:
     assert all(link["fault"] is None for link in branch.lab.status()["links"])
 
 
+@pytest.mark.parametrize("part", ["postgres", "valkey", "web"])
 @pytest.mark.long
-def test_killed_valkey_loses_no_job_and_no_failover(branch: BranchLab) -> None:
-    branch.wait_traffic()
-    link = branch.busy_link()
-    old = branch.portal.kill("valkey")
-    cut_at_s = branch.lab.fault(link, "blackhole", duration_s=BROKEN_S)["at_s"]
-    other = sorted(set(branch.mapping().values()) - {link})[0]
-    job = branch.start_fault_job(other, "delay", duration_s=1, value=40)
-    branch.portal.wait_replaced("valkey", old)
-    assert branch.wait_job(job, "succeeded", "failed", "cancelled")["state"] == "succeeded"
-    wait_recorded(branch, link, cut_at_s)
-
-
-@pytest.mark.long
-def test_killed_postgres_loses_no_job_and_no_failover(branch: BranchLab) -> None:
+def test_the_gateways_act_alone_and_no_job_or_failover_is_lost(branch: BranchLab, part: str) -> None:
     branch.wait_traffic()
     link = branch.busy_link()
     other = sorted(set(branch.mapping().values()) - {link})[0]
     job = branch.start_fault_job(other, "delay", duration_s=4, value=40)
     branch.wait_job(job, "running")
-    old = branch.portal.kill("postgres")
-    cut_at_s = branch.lab.fault(link, "blackhole", duration_s=BROKEN_S)["at_s"]
-    branch.portal.wait_replaced("postgres", old)
+    old = branch.portal.kill(part)
+    cut_at_s = branch.lab.fault(link, "blackhole")["at_s"]
+    wait_until(lambda: branch.kernel_links()[link] == 0, "the gateway leaves the dead link")
+    branch.wait_traffic()
+    branch.portal.wait_replaced(part, old)
     assert branch.wait_job(job, "succeeded", "failed", "cancelled")["state"] == "succeeded"
     wait_recorded(branch, link, cut_at_s)
-
-
-@pytest.mark.long
-def test_killed_web_the_gateways_act_alone_and_the_failover_appears_afterwards(branch: BranchLab) -> None:
-    branch.wait_traffic()
-    link = branch.busy_link()
-    old = branch.portal.kill("web")
-    cut_at_s = branch.lab.fault(link, "blackhole")["at_s"]
-    wait_until(lambda: branch.kernel_links()[link] == 0, "the gateway leaves the dead link by itself")
-    branch.wait_traffic()
-    branch.portal.wait_replaced("web", old)
-    wait_recorded(branch, link, cut_at_s)
-    branch.lab.clear(link)
 
 
 @pytest.mark.long

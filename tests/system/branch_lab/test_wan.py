@@ -111,6 +111,13 @@ def test_keyboard_only_fault_and_restore(browser: Browser, portal: WholePortal, 
         press_until_focused(page, page.get_by_role("button", name="Restore fiber"))
         page.keyboard.press("Enter")
         expect(card(page, "fiber")).to_have_attribute("data-state", "up")
+        expect(page.locator("#latest")).to_contain_text("fiber at")
+        open_tab(page, "WAN")
+        for column in (0, 3):
+            expect(rows(page, "fiber").first.locator("td.figure").nth(column)).to_contain_text("ms")
+        page.go_back()
+        page.get_by_role("link", name="Last failover").click()
+        expect(page.locator("#failover-chart svg.main-svg").first).to_be_visible()
 
 
 def log_in_by_keyboard(watched: WatchedPage, password: str) -> None:
@@ -122,21 +129,6 @@ def log_in_by_keyboard(watched: WatchedPage, password: str) -> None:
     page.keyboard.type(password)
     page.keyboard.press("Enter")
     page.wait_for_url("**/sites/**")
-
-
-@pytest.mark.long
-def test_failover_table_has_the_parts(wan_page: Page, lab: LabClient) -> None:
-    open_tab(wan_page, "WAN")
-    before = rows(wan_page, "fiber").count()
-    lab.fault("fiber", "blackhole")
-    expect(rows(wan_page, "fiber")).to_have_count(before + 1)
-    row = rows(wan_page, "fiber").first
-    expect(row.locator("td.figure").nth(0)).to_contain_text("ms")
-    expect(row.locator("td.figure").nth(3)).to_contain_text("ms")
-    wan_page.go_back()
-    expect(wan_page.locator("#latest")).to_contain_text("fiber at")
-    wan_page.get_by_role("link", name="Last failover").click()
-    expect(wan_page.locator("#failover-chart svg.main-svg").first).to_be_visible()
 
 
 def test_page_says_stale_while_the_web_process_is_gone(

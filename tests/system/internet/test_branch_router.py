@@ -66,11 +66,14 @@ def test_tunnels_run_with_the_scheduling_policy_of_their_agent(operator):
 
 
 def test_sites_break_out_and_management_survive_a_black_hole(operator):
+    """They move to a link whose interface has just flapped."""
+    ip("b1-gw", "link set wan2 down", "link set wan2 up")
+    second_provider_route()
     wait_seen_as("b1-host", WEB, PUBLIC["isp1"])
     with black_hole("isp1"):
         wait_answered("b1-host", HOSTS["hq"])
         wait_seen_as("b1-host", WEB, PUBLIC["isp2"])
-        operator.wait(lambda: operator.states()["b1-wan1"] == "down", "the link is down")
+        operator.wait_failover("b1-wan1")
         # This change can reach the gateway only over its second provider.
         operator.change_pair("b1", remote_prefixes=["0.0.0.0/0"])
         wait_seen_as("b1-host", WEB, HEADQUARTERS)
@@ -93,14 +96,6 @@ def test_tables_and_rules_return_after_a_flush(operator):
     operator.wait(lambda: installed() == before, "all rules and tables are back")
     wait_seen_as("b1-host", WEB, PUBLIC["isp1"])
     wait_answered("b1-host", HOSTS["hq"])
-
-
-def test_a_link_works_after_its_interface_flapped(operator):
-    ip("b1-gw", "link set wan2 down")
-    ip("b1-gw", "link set wan2 up")
-    second_provider_route()
-    with black_hole("isp1"):
-        wait_answered("b1-host", HOSTS["hq"])
 
 
 @pytest.mark.long

@@ -1,6 +1,5 @@
 """The scenario that ``CONTRIBUTING.md`` shows."""
 
-from tests.bed.faults import black_hole
 from tests.bed.internet import PUBLIC, WEB
 from tests.bed.network import Host
 from tests.bed.traffic import seen_as
@@ -11,10 +10,8 @@ def public_address():
     return seen_as(Host("b1-host"), Host("web"), WEB)
 
 
-def test_break_out_fails_over_and_can_be_disabled(operator):
-    wait_until(lambda: public_address() == PUBLIC["isp1"], "the first provider is in use")
-    with black_hole("isp1"):
-        wait_until(lambda: public_address() == PUBLIC["isp2"], "the second provider takes over")
+def test_break_out_can_be_disabled(operator):
+    wait_until(lambda: public_address() in PUBLIC.values(), "the host has Internet access")
     operator.change_pair("b1", internet_access="off")
     operator.wait_applied("b1-gw")
     wait_until(lambda: not public_address(), "the host has no Internet access")

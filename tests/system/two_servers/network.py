@@ -3,16 +3,15 @@
     agents (lab) -- nginx --+-- server-a --+-- PostgreSQL, Valkey
     this test ------'       +-- server-b --+
 
-Everything runs in unnamed namespaces, which end with their processes. Each server has its own network, mount, PID and
-host name namespace, and its own tmpfs for its data directory and temporary files. Needs root.
+Each server is a machine of the bed with its own host name, process IDs, and disk for its data and temporary files.
 """
 
 import base64
-import contextlib
 import secrets
 import shutil
 import signal
 import sys
+from collections.abc import Iterable
 from pathlib import Path
 
 import yaml
@@ -23,9 +22,18 @@ from nfvportal.lab.topology import TOPOLOGIES
 from nfvportal.server.postgres import postgres_plan
 from nfvportal.server.valkey import valkey_answers, valkey_argv, valkey_find
 from tests import CHECKOUT
-from tests.bed.network import MANAGEMENT, PORTAL_ADDRESS
+from tests.bed.network import (
+    HERE,
+    MANAGEMENT,
+    PORTAL_ADDRESS,
+    add_machines,
+    connect_management,
+    inside,
+    ip,
+    pids_of,
+)
 from tests.bed.portal import MANAGE, WholePortal, portal_environment
-from tests.bed.processes import Processes, end, run
+from tests.bed.processes import Processes, end
 from tests.support.services import POSTGRES_TEST_SETTINGS
 from tests.support.template import tables_copy
 from tests.support.waiting import wait_until
@@ -42,7 +50,7 @@ daemon off; master_process off; pid {folder}/nginx.pid; error_log stderr; events
 http {{
     access_log off; client_body_temp_path {folder}; proxy_temp_path {folder}; fastcgi_temp_path {folder};
     uwsgi_temp_path {folder}; scgi_temp_path {folder};
-    upstream portal {{ server 10.255.7.2:8000 max_fails=0; server 10.255.7.3:8000 max_fails=0; }}
+    upstream portal {{ {upstreams} }}
     server {{
         listen 10.255.7.1:8080; listen unix:{folder}/portal.sock;
         location / {{
@@ -59,28 +67,21 @@ http {{
 """
 
 
-def ip(words):
-    run("ip", *words.split())
-
-
 class Server:
     """A machine that runs ``nfvportal up``. Its disk and its network outlast its processes."""
 
-    def __init__(self, name: str, number: int, processes: Processes, environment: dict[str, str]) -> None:
+    def __init__(self, name: str, processes: Processes, environment: dict[str, str]) -> None:
         self.name = name
-        self.address = f"10.255.7.{number}"
         self.disk = processes.folder / f"{name}-disk"
         self.disk.mkdir()
-        boot = f"mount -t tmpfs tmpfs {self.disk} && hostname {name} && echo booted && exec sleep infinity"
-        self._machine = processes.start(name, ["unshare", "--net", "--mount", "--uts", "sh", "-c", boot])
-        wait_until(lambda: "booted" in processes.log(name).read_text(), f"{name} has its namespaces")
-        mac = f"02:00:00:00:08:0{number}"
-        ip(f"link add {name} type veth peer name eth0 address {mac} netns {self._machine.pid}")
-        ip(f"link set {name} master {MANAGEMENT} up")
+        add_machines(name)
+        self.address = connect_management(name, "eth0")
         # Without ARP failures, a vanished server is as silent as one behind a router.
-        ip(f"neighbour add {self.address} lladdr {mac} dev {MANAGEMENT} nud permanent")
-        for words in ("link set lo up", "link set eth0 up", f"address add {self.address}/24 dev eth0"):
-            run(*self.inside("ip", *words.split()))
+        mac = ip(name, "-brief link show eth0").split()[2]
+        ip(HERE, f"neighbour replace {self.address} lladdr {mac} dev {MANAGEMENT} nud permanent")
+        boot = f"mount -t tmpfs tmpfs {self.disk} && hostname {name} && echo booted && exec sleep infinity"
+        self._machine = processes.start(name, inside(name, "unshare", "--mount", "--uts", "sh", "-c", boot))
+        wait_until(lambda: "booted" in processes.log(name).read_text(), f"{name} has its disk")
         (folder := processes.folder / name).mkdir()
         own = {"NFV_STATE_DIR": f"{self.disk}/state", "TMPDIR": str(self.disk)}
         self.portal = WholePortal(
@@ -89,17 +90,8 @@ class Server:
         processes.callback(lambda: self.portal.process and end(self.portal.process, signal.SIGKILL))
 
     def inside(self, *command: str) -> list[str]:
-        return [
-            "nsenter",
-            f"--target={self._machine.pid}",
-            "--net",
-            "--mount",
-            "--uts",
-            "env",
-            "-C",
-            str(CHECKOUT),
-            *command,
-        ]
+        namespaces = (f"--target={self._machine.pid}", "--net", "--mount", "--uts")
+        return ["nsenter", *namespaces, "env", "-C", str(CHECKOUT), *command]
 
     def sees(self, path: Path) -> Path:
         """Return a path as this server sees it."""
@@ -107,27 +99,21 @@ class Server:
 
     def start(self, **changes: str) -> bool:
         """Start the portal; return whether it became ready."""
-        ip(f"link set {self.name} master {MANAGEMENT}")
+        ip(HERE, f"link set {self.name} master {MANAGEMENT}")
         self.portal.spawn("--host", self.address, "--port", str(PORT), **changes)
         return self.portal.wait_ready()
 
     def kill(self, *, silently: bool) -> None:
         """SIGKILL all processes at once; ``silently`` pulls the cable first, so no peer sees a connection close."""
         if silently:
-            ip(f"link set {self.name} nomaster")
+            ip(HERE, f"link set {self.name} nomaster")
         assert len(self._pids()) > 10
         self.portal.process.kill()  # its child is the init of the PID namespace
         self.portal.process.wait()
         wait_until(lambda: not self._pids(), f"no process of {self.name} is left")
 
     def _pids(self) -> set[int]:
-        network = Path(f"/proc/{self._machine.pid}/ns/net").readlink()
-        found = set()
-        for link in Path("/proc").glob("[0-9]*/ns/net"):
-            with contextlib.suppress(OSError):
-                if link.readlink() == network:
-                    found.add(int(link.parts[2]))
-        return found - {self._machine.pid}
+        return set(pids_of(self.name)) - {self._machine.pid}
 
 
 def shared_environment() -> dict[str, str]:
@@ -142,7 +128,7 @@ def shared_environment() -> dict[str, str]:
     }
 
 
-def shared_start(processes: Processes, webhook_port: int) -> None:
+def shared_start(processes: Processes, servers: Iterable[Server], webhook_port: int) -> None:
     """Start PostgreSQL, Valkey and nginx, which also relays webhooks to a receiver on the loopback."""
     folder = processes.folder
     paths = Paths(state=folder / "shared", run=folder / "shared" / "run")
@@ -157,7 +143,10 @@ def shared_start(processes: Processes, webhook_port: int) -> None:
     )
     valkey = valkey_argv(valkey_find({}), paths.valkey_socket, paths.valkey_data)
     processes.start("valkey", [*valkey, "--port", "6379", "--bind", CORE, "--protected-mode", "no"])
-    (folder / "nginx.conf").write_text(NGINX.format(folder=folder, webhook_port=webhook_port))
+    upstreams = " ".join(f"server {each.address}:{PORT} max_fails=0;" for each in servers)
+    (folder / "nginx.conf").write_text(
+        NGINX.format(folder=folder, upstreams=upstreams, webhook_port=webhook_port)
+    )
     processes.start("nginx", [shutil.which("nginx") or "/usr/sbin/nginx", "-c", folder / "nginx.conf"])
     wait_until(
         lambda: postgres.is_ready() and valkey_answers(VALKEY_URL) and (folder / "portal.sock").exists(),

@@ -29,16 +29,13 @@ class TwoServers:
         self.processes = processes
         self.listener = listener
         environment = network.shared_environment()
-        self.servers = {
-            name: Server(name, number, processes, environment)
-            for number, name in enumerate(("server-a", "server-b"), 2)
-        }
+        self.servers = {name: Server(name, processes, environment) for name in ("server-a", "server-b")}
         self.busy = self.servers["server-a"]
         self.agents = processes.folder / "lab" / "agents"
         self._environment = environment
 
     def start(self) -> None:
-        network.shared_start(self.processes, self.listener.server.server_port)
+        network.shared_start(self.processes, self.servers.values(), self.listener.server.server_port)
         self.valkey = self.processes.enter_context(redis.Redis.from_url(VALKEY_URL))
         assert self.busy.start(), self.busy.portal.output()
         topology = network.topology_write(self.processes.folder)

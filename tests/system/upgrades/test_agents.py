@@ -12,8 +12,6 @@ import pytest
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair
-from nfvportal.lab.bring_up import require_tools
-from nfvportal.lab.isolation import probe_isolation
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.fleet.agent_archive import agent_sha256
 from nfvportal.portal.fleet.summaries import summaries_store
@@ -25,18 +23,23 @@ from nfvportal.portal.jobs.models import Job, JobState
 from nfvportal.portal.jobs.runner import run_job
 from nfvportal.server.tether import tether
 from tests import CHECKOUT
+from tests.bed.network import private_namespaces
+from tests.device.in_namespace import add_wire
 from tests.support.web import eventually, in_database, web_serve
-from tests.system.upgrades.in_namespace import PORT
-from tests.system.upgrades.installation import HERE, WITH_BACKUPS, WITH_SUMMARIES
+from tests.system.upgrades.installation import WITH_BACKUPS, WITH_SUMMARIES
 from tests.system.upgrades.old_agents import archive_build
 from tests.system.upgrades.values import SUMMARY, summarised_minutes
 from tests.unit.compatibility.history import has_release, release_extract
 
 
-@pytest.fixture(scope="module", autouse=True)
-def _namespaces():
-    if reason := require_tools() or probe_isolation():
-        pytest.skip(f"no network namespaces: {reason}")
+@pytest.fixture(autouse=True)
+def _network():
+    """The portal and the agent share a network, which has the interfaces of the recorded ``gw-a``."""
+    with private_namespaces():
+        add_wire("lan0", "10.1.1.1/24")
+        for link, number in {"fiber": 1, "dsl": 5, "lte": 9}.items():
+            add_wire(f"wan-{link}", f"192.0.2.{number}/30")
+        yield
 
 
 @pytest.fixture
@@ -50,13 +53,11 @@ def source(release, tmp_path):
 
 
 @contextmanager
-def gateway(server, code, *arguments):
-    """Run Python with ``code`` first on its path, as the gateway ``gw-a``."""
-    namespace = ["unshare", "--net", "--map-root-user", "--pid", "--kill-child"]
-    command = [sys.executable, HERE / "in_namespace.py", server.unix_path, sys.executable, *arguments]
+def gateway(code, *arguments):
+    """Run Python with ``code`` first on its path. All that it starts ends with the block."""
     process = subprocess.Popen(
-        [*namespace, *command], cwd=code.parent, env={**os.environ, "PYTHONPATH": str(code)},
-        preexec_fn=tether(signal.SIGKILL),
+        ["unshare", "--pid", "--kill-child", "sh", "-c", '"$@"; exit $?', "sh", sys.executable, *arguments],
+        cwd=code.parent, env={**os.environ, "PYTHONPATH": str(code)}, preexec_fn=tether(signal.SIGKILL),
     )  # fmt: skip
     try:
         yield process
@@ -108,17 +109,9 @@ async def test_an_old_agent_is_held_until_it_has_updated_itself(source, upgraded
     archive_build(source, folder)
     await in_database(without_sensor)
     code = await in_database(lambda: enrolment_open(device=Device.objects.get(name="gw-a"), actor=None))
-    join = [
-        "-m",
-        "nfvportal.agent.join",
-        f"http://127.0.0.1:{PORT}",
-        code,
-        "--folder",
-        folder,
-        "--foreground",
-    ]
     async with web_serve(tmp_path) as server:
-        with gateway(server, folder / "agent.zip", *join) as agent:
+        join = ["-m", "nfvportal.agent.join", server.url.replace("ws:", "http:"), code, "--folder", folder]
+        with gateway(folder / "agent.zip", *join, "--foreground") as agent:
             await in_database(pair_change, 11)
             assert await applied_hold_max_s(agent, folder / "state", is_held=True) != 11
             device = await in_database(Device.objects.get, name="gw-a")
@@ -144,9 +137,7 @@ async def stored_gateway(installation, code):
     await in_database(without_sensor)
     options = ["--device", "gw-a", "--token-file", folder / "token", "--state-dir", folder]
     async with web_serve(installation.folder) as server:
-        with gateway(
-            server, code, "-P", "-m", "nfvportal.agent", *options, "--portal", server.agent_portal
-        ) as agent:
+        with gateway(code, "-P", "-m", "nfvportal.agent", *options, "--portal", server.agent_portal) as agent:
             yield agent
 
 

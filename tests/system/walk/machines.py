@@ -15,11 +15,11 @@ import socket
 from collections import Counter
 from pathlib import Path
 
-from nfvportal.datapath.linux.syscalls import inside_network, offloads_on
+from nfvportal.datapath.linux.syscalls import offloads_on
 from tests.bed.network import (
-    MACHINES,
     NAME_SERVER,
     add_machines,
+    at,
     attach,
     connect_management,
     inside,
@@ -66,14 +66,8 @@ def sh(machine, script):
     return run(*inside(machine, "sh", "-ec", script), errors="replace")
 
 
-@contextlib.contextmanager
-def _on(machine):
-    with (MACHINES / machine).open() as namespace, inside_network(namespace.fileno()):
-        yield
-
-
 def socket_at(machine, *kind):
-    with _on(machine):
+    with at(machine):
         made = socket.socket(*kind)
     made.setblocking(False)
     return made
@@ -116,7 +110,7 @@ def cable(bed):
     _add_spares()
     interfaces.append({"device": BACKUP, "name": "wan1", "addresses": [f"{BACKUP_ADDRESS}/30"]})
     for machine in (*SITES, *HOSTS, BACKUP, STANDBY, "net", "web"):
-        with _on(machine):
+        with at(machine):
             for _, interface in socket.if_nameindex():
                 offloads_on(interface)
     _route_to("hq", 1)
