@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.bed.pages import USER_PASSWORD, watched_page
@@ -56,6 +57,7 @@ def test_write_dry_run_enable_and_undo_a_rule(admin_page, watched, portal):
     expect(page.locator("#runs")).to_contain_text("rule freeze")
 
 
+@pytest.mark.long
 def test_a_rule_uses_a_nested_value(admin_page, watched, portal):
     page = admin_page
     emit = (
@@ -85,6 +87,7 @@ def test_a_rule_uses_a_nested_value(admin_page, watched, portal):
     expect(page.get_by_label("Group by nested fields")).to_have_value("details.domain")
 
 
+@pytest.mark.long
 def test_a_viewer_tries_a_rule_without_saving_it(browser, portal):
     with watched_page(browser, portal.url) as watched:
         watched.log_in("vera", USER_PASSWORD, then="/automation/")

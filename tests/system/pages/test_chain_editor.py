@@ -130,6 +130,7 @@ def test_keyboard_only_draw_move_remove_undo_and_save(
 
 
 def test_pairs_say_why_at_once(board: Page) -> None:
+    """This portal knows no server; the pairs are decided all the same."""
     for type_ in DRAWN:
         board.locator(f'.palette-item[data-type="{type_}"]').get_by_role("button").click()
     expect(board.locator(".pair-cell")).to_have_count(6)
@@ -141,19 +142,17 @@ def test_pairs_say_why_at_once(board: Page) -> None:
     rows = board.get_by_role("region", name="Reasons as a table").locator("tbody tr")
     expect(rows).to_have_count(6)
     expect(rows.nth(3)).to_contain_text("monitor → firewall")
-
-
-def test_no_server_at_hand_is_said_plainly(board: Page) -> None:
-    """This portal knows no server; the pairs are decided all the same."""
-    for type_ in DRAWN[:2]:
-        board.locator(f'.palette-item[data-type="{type_}"]').get_by_role("button").click()
     panel = board.locator("#proposal")
     expect(panel).to_have_attribute("data-answer", "infeasible")
     expect(panel.locator('[data-infeasible="capacity"]')).to_contain_text("No chain server is available")
-    expect(board.locator(".pair-cell")).to_have_count(1)
 
 
 def test_settings_are_checked_where_they_are_typed(board: Page) -> None:
+    rate, error = board.get_by_label("Rate, packets/s"), board.locator('[data-field="rate_pps"] .field-error')
+    rate.fill("1,000")
+    expect(error).to_contain_text("is ambiguous")
+    rate.fill("1 000")
+    expect(error).to_be_empty()
     board.locator('.palette-item[data-type="firewall"]').get_by_role("button").click()
     board.get_by_label("Edit as JSON").check()
     params = board.get_by_label("Parameters (JSON)")
@@ -300,14 +299,6 @@ def test_what_somebody_else_saves_shows_at_once(
     call(admin_page, "PUT", f"chains/{name}/", chain_body(name, ["vpn", "ids"]), {"If-Match": '"1"'})
     drawn(admin_page, "vpn", "ids")
     expect(admin_page.locator("#save-state")).to_have_text("saved, version 2")
-
-
-def test_an_ambiguous_number_is_refused_at_its_field(board: Page) -> None:
-    rate, error = board.get_by_label("Rate, packets/s"), board.locator('[data-field="rate_pps"] .field-error')
-    rate.fill("1,000")
-    expect(error).to_contain_text("is ambiguous")
-    rate.fill("1 000")
-    expect(error).to_be_empty()
 
 
 @pytest.mark.long

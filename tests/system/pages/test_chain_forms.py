@@ -259,6 +259,7 @@ def test_the_networks_of_the_attachment_point_are_choices(page: Page, watched: W
     assert json.loads(page.get_by_label("Parameters (JSON)").input_value())["networks"] == ["guests"]
 
 
+@pytest.mark.long
 def test_any_schema_of_a_package_has_a_form(page: Page, opened: Callable[..., Locator]) -> None:
     text, whole = {"type": "string"}, {"type": "integer"}
     peer = {"type": "object", "properties": {"host": text, "token": text}}

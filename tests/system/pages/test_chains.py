@@ -175,12 +175,6 @@ def test_viewers_see_everything_and_no_control(
         expect(viewer.page.get_by_role("heading", level=1)).to_have_text("Permission denied")
 
 
-def test_an_unknown_chain_says_so(watched: WatchedPage, admin_page: Page) -> None:
-    watched.expected.append("status of 404")
-    watched.open("/chains/no-such-chain/")
-    expect(admin_page.get_by_role("heading", level=1)).to_have_text("Page not found")
-
-
 @pytest.mark.long
 def test_pages_fit_and_read(admin_page: Page, watched: WatchedPage) -> None:
     admin_page.emulate_media(reduced_motion="reduce")

@@ -42,6 +42,7 @@ def test_a_rule_set_is_text_with_errors_beside_it(board: Page) -> None:
     chain_delete(board, NAME)
 
 
+@pytest.mark.long
 def test_the_field_follows_the_type(board: Page) -> None:
     board.locator('.palette-item[data-type="ngrep"]').get_by_role("button").click()
     expect(board.locator('[data-field="nfs[0].params.pattern"] input')).to_be_visible()

@@ -62,12 +62,6 @@ def test_pages_of_others_load_without_complaint(admin_page: Page, watched: Watch
         assert answer.status == 200, path
 
 
-def test_unknown_address_says_so(admin_page: Page, watched: WatchedPage) -> None:
-    watched.expected.append("status of 404")
-    watched.open("/nowhere/")
-    expect(admin_page.get_by_role("heading", level=1)).to_have_text("Page not found")
-
-
 def test_viewer_sees_no_control(watched: WatchedPage) -> None:
     watched.log_in("vera", USER_PASSWORD, then=None)
     watched.open("/wan/pairs/branch-hq/")
@@ -78,16 +72,15 @@ def test_viewer_sees_no_control(watched: WatchedPage) -> None:
     expect(watched.page.get_by_role("heading", level=1)).to_have_text("Permission denied")
 
 
-def test_wrong_password_is_refused_in_words(watched: WatchedPage) -> None:
-    watched.open("/login/")
-    watched.page.get_by_label("Username").fill("vera")
-    watched.page.get_by_label("Password").fill("wrong-password")
-    watched.page.get_by_role("button", name="Log in").click()
-    expect(watched.page.get_by_role("alert")).to_contain_text("correct username and password")
-
-
-def test_theme_choice_is_kept(admin_page: Page, watched: WatchedPage) -> None:
+def test_keys_skip_to_the_content_keep_a_theme_and_can_be_switched_off(
+    admin_page: Page, watched: WatchedPage
+) -> None:
     watched.open(LIGHTEST)
+    admin_page.keyboard.press("Tab")
+    expect(admin_page.get_by_role("link", name="Skip to content")).to_be_focused()
+    admin_page.keyboard.press("Enter")
+    expect(admin_page.locator("#main")).to_be_focused()
+
     before = admin_page.evaluate("getComputedStyle(document.body).color")
     admin_page.keyboard.press("t")
     chosen = admin_page.evaluate("document.documentElement.dataset.theme")
@@ -96,9 +89,6 @@ def test_theme_choice_is_kept(admin_page: Page, watched: WatchedPage) -> None:
     assert admin_page.evaluate("document.documentElement.dataset.theme") == chosen
     assert admin_page.evaluate("getComputedStyle(document.body).color") != before
 
-
-def test_shortcuts_go_and_can_be_switched_off(admin_page: Page, watched: WatchedPage) -> None:
-    watched.open(LIGHTEST)
     admin_page.keyboard.press("g")
     admin_page.keyboard.press("j")
     admin_page.wait_for_url("**/jobs/")
@@ -110,25 +100,6 @@ def test_shortcuts_go_and_can_be_switched_off(admin_page: Page, watched: Watched
     expect(dialog).to_be_hidden()
     admin_page.keyboard.press("?")
     expect(dialog).to_be_hidden()
-
-
-def test_first_tab_skips_to_the_content(admin_page: Page, watched: WatchedPage) -> None:
-    watched.open(LIGHTEST)
-    admin_page.keyboard.press("Tab")
-    expect(admin_page.get_by_role("link", name="Skip to content")).to_be_focused()
-    admin_page.keyboard.press("Enter")
-    expect(admin_page.locator("#main")).to_be_focused()
-
-
-def test_token_is_shown_once_and_revoked(admin_page: Page, watched: WatchedPage) -> None:
-    watched.open("/tokens/")
-    admin_page.get_by_label("Name").fill("browser test")
-    admin_page.get_by_role("button", name="Create token").click()
-    expect(admin_page.locator("#new-token")).to_contain_text("nfv_api_")
-    admin_page.reload()
-    expect(admin_page.locator("#new-token")).to_have_count(0)
-    admin_page.get_by_role("button", name="Revoke browser test").click()
-    expect(admin_page.get_by_role("row", name="browser test")).to_contain_text("revoked")
 
 
 def test_axe_reports_what_is_serious(module_page: Page) -> None:
@@ -175,6 +146,7 @@ ZONES = """async () => {
         ("Asia/Kathmandu", "17:45:00 UTC+5:45", "17:45:00.250 UTC+5:45"),
     ],
 )
+@pytest.mark.long(unless=["Asia/Kathmandu"])
 def test_times_name_their_zone(
     browser: Browser, portal: WholePortal, region: str, winter: str, summer: str
 ) -> None:

@@ -44,7 +44,7 @@ def test_a_chain_on_a_gateway_filters_through_a_failover(bed, operator: Operator
     time.sleep(2)  # traffic before, during and after
     with dropped("isp-a", "bridge", "forward", "iifname b2", "oifname b2"):
         assert filling.wait() == 0, "the transfer ends over the other link"
-        operator.wait(lambda: operator.states()["b2-fiber"] == "down", "the link is down")
+        operator.wait_failover("b2-fiber")
         wait_until(lambda: mirrored("b2-host", HEADQUARTERS, OPEN), "the open port answers")
         assert mirrored("b2-host", HEADQUARTERS, CLOSED) == ""
     operator.wait(lambda: counted(operator, "out") > 1000, "the transfer went through the chain")

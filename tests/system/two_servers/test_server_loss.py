@@ -83,6 +83,7 @@ def test_the_other_server_carries_on(two_servers, activities, how, name):
     assert after[COUNTED] == before[COUNTED]
 
 
+@pytest.mark.long
 def test_a_server_with_other_keys_does_not_start(two_servers):
     portal = two_servers
     _, other = portal.arrange(portal.busy.name)

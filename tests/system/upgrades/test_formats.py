@@ -34,7 +34,7 @@ def test_the_export_changes_nothing_in_the_upgraded_portal(files, upgraded):
 
 
 @pytest.mark.django_db
-@pytest.mark.long(unless=["645a898", "9164936d"])
+@pytest.mark.long(unless=["645a898"])
 def test_the_export_configures_an_empty_portal(files, monkeypatch):
     secrets = json.loads(files["recorded.json"])["secrets"]
     for variable, name in {

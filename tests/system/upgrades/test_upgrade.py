@@ -249,7 +249,7 @@ def test_the_state_directory_still_fits(upgraded):
 
 
 @every_release
-@pytest.mark.long(unless=["a82d4e8", "9164936d"])
+@pytest.mark.long(unless=["9164936d"])
 def test_pages_show_the_stored_objects(upgraded):
     client = Client()
     client.force_login(User.objects.get(username="olga"))

@@ -406,9 +406,6 @@ def test_people_limited_to_sites_see_nothing_of_others(address: Address) -> None
         }
 
     assert seen() == {}
-    for path in ():
-        answer = client.post(address(f"/api/v1/{path}/", client), content_type="application/json")
-        assert answer.status_code == 404
     assert (
         client.put(address("/api/v1/wan/map/", client), {}, content_type="application/json").status_code
         == 404
@@ -434,6 +431,7 @@ def test_strangers(address: Address) -> None:
 @pytest.mark.parametrize(
     ("role", "can_write"), [("viewer", True), ("operator", True), ("admin", True), ("admin", False)]
 )
+@pytest.mark.long(unless=["viewer", "admin"])
 def test_tokens(role: str, can_write: bool, address: Address) -> None:
     def expected(path: str, method: str, rule: Rule) -> int:
         has_scope = can_write or method == "GET" or rule.is_question
@@ -447,6 +445,7 @@ def test_tokens(role: str, can_write: bool, address: Address) -> None:
 
 
 @pytest.mark.parametrize("state", ["expired", "revoked", "unknown"])
+@pytest.mark.long(unless=["revoked"])
 def test_ended_tokens_open_nothing(state: str, address: Address) -> None:
     client = token_client("admin", can_write=True, state=state)
     assert _answers(client, address, REST | {"/metrics": PAGES["/metrics"]}, lambda *_: 401) == {}

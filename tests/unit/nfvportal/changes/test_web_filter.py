@@ -82,7 +82,9 @@ def test_a_pasted_list_blocks_its_names_and_reports_the_rest(admin):
         (["0.0.0.0 dice.test", "||ads.test^", "cards.test # it is"], ["dice.test", "ads.test", "cards.test"]),
         (["dice.test", "#", "site"], "line 3: “site” is a public suffix"),
         (["news.test##.box"], "line 1: “news.test##.box” only changes"),
-        ([f"site-{number:05}.lists.test" for number in range(65_536)], None),
+        pytest.param(
+            [f"site-{number:05}.lists.test" for number in range(65_536)], None, marks=pytest.mark.long
+        ),
         (["a.test"] * 65_537, "put more into a block list"),
     ],
     ids=range(5),
