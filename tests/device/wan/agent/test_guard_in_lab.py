@@ -51,6 +51,15 @@ def assert_closed():
     wait_until(lambda: connects("host", "a-gw", "10.1.1.1", CLOSED_PORT), "or from the LAN")
 
 
+def assert_unmanaged_site_keeps_only_its_lan_closed(wan):
+    wan.configure(None)
+    wan.branch.stop(keeps_children=True)
+    on("a-gw", "nft flush ruleset")
+    wait_until(lambda: public_address() == HOST, "nothing outbound is filtered or translated")
+    wait_until(lambda: connects("net", "a-gw", FIBER, CLOSED_PORT), "the gateway's ports are open")
+    assert not connects("net", "host", HOST, CLOSED_PORT)
+
+
 def test_a_branch_stays_closed_without_its_agent_and_without_nft(wan, tmp_path, monkeypatch):
     assert explained() == ["forwarded"]
     with open_socket("host") as host, open_socket("net") as net:
@@ -74,14 +83,9 @@ def test_a_branch_stays_closed_without_its_agent_and_without_nft(wan, tmp_path, 
     (tmp_path / "nft").unlink()
     wait_until(lambda: public_address() in (FIBER, LTE), "the site opens")
 
+    assert_unmanaged_site_keeps_only_its_lan_closed(wan)
+
+    wan.branch.start("--roles", ROLE)
+    wan.branch.wait_applied()
     wan.branch.withdraw(ROLE)
     assert (forwarding(), on("a-gw", "nft list tables")) == ("0", "")
-
-
-def test_an_unmanaged_site_keeps_its_own_ports_open_and_its_lan_closed(wan):
-    wan.configure(None)
-    wan.branch.stop(keeps_children=True)
-    on("a-gw", "nft flush ruleset")
-    wait_until(lambda: public_address() == HOST, "nothing outbound is filtered or translated")
-    wait_until(lambda: connects("net", "a-gw", FIBER, CLOSED_PORT), "the gateway's ports are open")
-    assert not connects("net", "host", HOST, CLOSED_PORT)

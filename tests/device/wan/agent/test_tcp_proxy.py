@@ -208,6 +208,8 @@ def firewall(proxied: Branch, request: pytest.FixtureRequest) -> Iterator[None]:
         proxied.output("gw-a", f"nft add {rule}")
     yield
     proxied.output("gw-a", "nft delete table ip operators")
+    switch(proxied)  # it would remember the port
+    assert_nothing_is_left(proxied)
 
 
 @pytest.mark.parametrize("firewall", ["drop", "reject with icmp type admin-prohibited"], indirect=True)
@@ -260,6 +262,8 @@ def test_nothing_is_taken_while_the_other_gateway_does_not_answer(proxied: Branc
     switch(proxied, gateway)
     wait_until(lambda: not proxy_pid(proxied, gateway), "the gateway takes nothing")
     assert links_used(proxied, host) == {"fiber"}
+    switch(proxied)
+    assert_nothing_is_left(proxied)
 
 
 @pytest.mark.parametrize("victim", ["gw-a", "gw-b"])
