@@ -170,7 +170,8 @@ class WanBed:
         for event in self._journals[gateway].read():
             kind, data = event["event"], event["data"]
             if kind == "wan.gateway.state":
-                states += [(event["at_s"], each["state"]) for each in data["links"] if each["name"] == link]
+                links = data["pairs"][0]["links"]
+                states += [(event["at_s"], each["state"]) for each in links if each["name"] == link]
             elif kind in TOLD_STATES and data["link"] == link:
                 states.append((event["at_s"], TOLD_STATES[kind]))
         return states

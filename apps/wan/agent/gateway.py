@@ -36,7 +36,7 @@ from apps.wan.agent.tools.runner import Tools
 from apps.wan.agent.tunnels.part import TunnelsPart
 from apps.wan.agent.usage.part import UsagePart
 from apps.wan.agent.zones.part import ZonesPart
-from apps.wan.formats.gateway_spec import UNNUMBERED, GatewaySettings, parse_gateway_spec, parse_settings
+from apps.wan.formats.gateway_spec import GatewaySettings, parse_gateway_spec, parse_settings
 from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, PairSpec
 from nfvportal.agent.ports import RoutedPort, ports_of
@@ -160,8 +160,7 @@ class Gateway:
             is_ok = number in running and self._routes.is_reconciled and number not in refused
             pairs.append({**state, "routes_ok": is_ok, "problem": problem})
         reports = {key: value for part in self._parts for key, value in part.report().items()}
-        # A portal that sends one pair reads one.
-        return {**(pairs[0] if UNNUMBERED in asked else {}), "pairs": pairs, **reports}
+        return {"pairs": pairs, **reports}
 
     def explain(self, trace: Trace) -> Mapping[str, object]:
         """Return what the parts say about a packet's path."""

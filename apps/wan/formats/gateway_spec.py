@@ -49,7 +49,7 @@ STANDBY_INTERFACE, STANDBY_PORT = "nfvstandby", 3781
 # The key of the telemetry lease on a gateway's own site. That of a site pair is its name.
 SITE_LEASE: Final = "/site"
 UNNUMBERED: Final = 0
-"""The number of the one pair in a spec without ``pairs``."""
+"""The number that a stored spec without ``pairs`` gets for its one pair, when it is read."""
 # BIRD's strings have no escapes in common across its versions.
 parse_password = pattern(
     re.compile(r"[ !#-\[\]-~]{0,80}"), 'at most 80 printable ASCII characters, without " and \\'

@@ -88,6 +88,7 @@ class GatewayJournal(AgentFiles):
                 continue
             data = event["data"]
             if event["event"] == "wan.gateway.state":
+                (data,) = data["pairs"]
                 states = {link["name"]: link["state"] for link in data["links"]}
             elif event["event"] == "wan.link_failed":
                 states[data["link"]] = "down"

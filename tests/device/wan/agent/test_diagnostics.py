@@ -113,7 +113,7 @@ def test_faults_at_a_headquarters_are_named_with_their_fixes() -> None:
         shell("nft 'add chain ip guard out { type nat hook postrouting priority 100; masquerade; }'")
         hub.expect("nat failed ['fiber', 'lte']: Firewall chain out (table ip guard) applies NAT")
         wait_until(
-            lambda: hub.gateway.snapshot()["links"][1]["state"] in ("up", "pausing"),
+            lambda: hub.gateway.snapshot()["pairs"][0]["links"][1]["state"] in ("up", "pausing"),
             "the advised rule opened the port",
         )
 

@@ -147,7 +147,11 @@ def _has_separate_providers():
 def _is_healthy(site):
     """Whether both links work. After an interruption that was too short to be a failure, a link is "pausing"."""
     states = link_states(site)
-    return len(states) == 2 and set(states.values()) <= {"up", "pausing"} and not site.state(ROLE)["problem"]
+    return (
+        len(states) == 2
+        and set(states.values()) <= {"up", "pausing"}
+        and not site.state(ROLE)["pairs"][0]["problem"]
+    )
 
 
 def _carries_traffic():
@@ -163,7 +167,9 @@ def _carries_traffic():
 def _is_settled(site):
     report = site.state(ROLE)
     has_providers = all(each["state"] == "up" for each in report.get("providers", ()))
-    is_at_home = report.get("map") == {"1": "fiber", "2": "lte"} and _is_healthy(site)
+    is_at_home = (
+        bool(report) and report["pairs"][0]["map"] == {"1": "fiber", "2": "lte"} and _is_healthy(site)
+    )
     return has_providers and is_at_home and all(each["is_up"] for each in report["tunnels"])
 
 

@@ -195,7 +195,7 @@ def test_a_gateway_that_starts_again_goes_on_with_the_map_in_the_kernel() -> Non
     async def live() -> None:
         first = Gateway(Context())
         await first.apply(GATEWAY)
-        assert first.snapshot()["routes_ok"]
+        assert first.snapshot()["pairs"][0]["routes_ok"]
         assert (leaves_by("10.1.1.10"), leaves_by("10.1.2.10")) == ("wan1", "wan2")
         await first.close()
         rerouter = Rerouter()
@@ -204,9 +204,9 @@ def test_a_gateway_that_starts_again_goes_on_with_the_map_in_the_kernel() -> Non
         second = Gateway(Context())
         await second.apply(GATEWAY)
         assert leaves_by("10.1.1.10") == "wan2", "a restart moves nothing before the links are known"
-        assert second.snapshot()["map"] == {"1": "dsl", "2": "dsl"}
+        assert second.snapshot()["pairs"][0]["map"] == {"1": "dsl", "2": "dsl"}
         await second.apply(changed(GATEWAY, ("epoch",), 2))
-        assert (leaves_by("10.1.1.10"), second.snapshot()["epoch"]) == ("wan2", 2)
+        assert (leaves_by("10.1.1.10"), second.snapshot()["pairs"][0]["epoch"]) == ("wan2", 2)
         await second.close()
 
     asyncio.run(live())

@@ -137,7 +137,8 @@ def test_without_the_headquarters_a_branch_falls_back_only_if_it_may(wan):
         )
         wan.headquarters.stop(keeps_children=True)
         wait_until(
-            lambda: {link["state"] for link in wan.branch.state(ROLE)["links"]} == {"unknown"}, "probes stop"
+            lambda: {link["state"] for link in wan.branch.state(ROLE)["pairs"][0]["links"]} == {"unknown"},
+            "probes stop",
         )
         for _ in range(200):  # longer than a fallback would take
             assert datagram_source(client, server, SERVER, wait_s=PATIENCE_S) == HEADQUARTERS, (

@@ -220,7 +220,7 @@ def test_a_firewall_that_keeps_hosts_from_the_proxy_does_not_cut_them_off(proxie
     assert links_used(proxied) == {"fiber"}
     wait_until(
         lambda: any(
-            f"port {PORTS[0]} from lan0" in state["problem"]
+            f"port {PORTS[0]} from lan0" in state["pairs"][0]["problem"]
             for state in proxied.journals["gw-a"].news("wan.gateway.state")
         ),
         "it says so",

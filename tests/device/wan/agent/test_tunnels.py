@@ -80,7 +80,7 @@ def test_a_gateway_that_cannot_make_tunnels_says_what_it_lacks() -> None:
             gateway = Gateway(Context())
             with pytest.raises(InvalidInputError, match="install wireguard-tools"):
                 await gateway.apply(spec_of("a", ""))
-            assert "install wireguard-tools" in str(gateway.snapshot()["problem"])
+            assert "install wireguard-tools" in str(gateway.snapshot()["pairs"][0]["problem"])
             await gateway.close()
 
     asyncio.run(asked())
