@@ -92,6 +92,8 @@ def _needed_setters(rules: list[str], commented: list[str]) -> list[str]:
 
 
 def _restriction(rule: RuleLine) -> str:
+    if "\N{NO-BREAK SPACE}" in rule.text.partition("(")[0]:
+        return "it has a no-break space; use an ordinary space"
     if not rule.is_rule:
         return "this is not a rule"
     if not rule.text.endswith(")") and ";)" not in rule.text.replace(" ", ""):

@@ -100,6 +100,7 @@ def test_offending_rules_are_skipped_and_counted(rule, reason):
     [
         (b"", "no Suricata rule"),
         (b"<html>Log in</html>", "line 1: this is not a rule"),
+        ("alert\N{NO-BREAK SPACE}ip any any -> any any (sid:1;)".encode(), "line 1: it has a no-break space"),
         (tar()[:-40], "truncated"),
     ],
 )
