@@ -32,10 +32,20 @@ class AgentFiles:
         self._earlier_log = 0  # the length of what earlier runs of the agent logged
 
     def want(self, role: str, spec) -> None:
-        """Change a role's desired state, without waiting."""
-        self.desired[role] = {"revision": next(self._revisions), "spec": spec}
+        """Change a role's desired state, without waiting until it is applied."""
+        self.change({role: spec})
+
+    def change(self, specs: dict) -> None:
+        """Change several roles at once. ``None`` withdraws one."""
+        for role, spec in specs.items():
+            self.desired[role] = {"revision": next(self._revisions), "spec": spec}
         replace_json(self.folder / "desired.json", self.desired)
         self._reload()
+
+    def wait_withdrawn(self) -> None:
+        """Wait until the withdrawn roles are undone. Until then the agent rewrites the file, and undoes changes."""
+        self.desired = {role: each for role, each in self.desired.items() if each["spec"] is not None}
+        wait_until(lambda: self.stored() == self.desired, "the withdrawn roles have ended")
 
     def wait_applied(self) -> None:
         """Wait until the agent has applied the last revision of each role without an error."""
@@ -46,11 +56,10 @@ class AgentFiles:
             )
 
     def withdraw(self, *roles: str) -> None:
-        """Take roles away, and wait until they are undone. The agent rewrites the file after each."""
+        """Take roles away one after the other, and wait until they are undone."""
         for role in roles:
             self.want(role, None)
-            del self.desired[role]
-            wait_until(lambda role=role: role not in self.stored(), f"{role} has ended")
+            self.wait_withdrawn()
 
     def stored(self) -> dict[str, dict]:
         """Return the desired states that are on the agent's disk."""

@@ -5,7 +5,7 @@ import json
 import os
 import traceback
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 from typing import Any, ParamSpec
 
@@ -19,6 +19,7 @@ from tests.support.waiting import wait_until
 P = ParamSpec("P")
 # What the child says when the body found that this machine cannot run it.
 SKIPPED = "skipped: "
+_entered = ExitStack()
 
 
 def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
@@ -47,9 +48,10 @@ def in_namespace(body: Callable[P, None]) -> Callable[P, None]:
 
 
 def _failure_of(body: Callable[[], None]) -> str:
+    """The process ends inside the bed: a body that has given up its privileges could not leave it."""
     try:
-        with own_bed():
-            body()
+        _entered.enter_context(own_bed())
+        body()
     except (pytest.skip.Exception, LabForbidden) as skipped:
         return f"{SKIPPED}{skipped}"
     except BaseException:

@@ -103,12 +103,11 @@ class Service:
         marked_reconcile()
         for device in Device.objects.filter(name__in=self.running):
             agent = self.agents[device.name]
-            for state in device.desired_states.all():
-                sent = agent.desired.get(state.role)
-                # After a withdrawal the agent rewrites its file, which can undo a newer change.
-                is_lost = sent and state.spec and sent != agent.stored().get(state.role)
-                if not sent or sent["spec"] != state.spec or is_lost:
-                    agent.want(state.role, state.spec)
+            sent = {role: wanted["spec"] for role, wanted in agent.desired.items()}
+            states = device.desired_states.all()
+            if changed := {state.role: state.spec for state in states if state.spec != sent.get(state.role)}:
+                agent.change(changed)
+                agent.wait_withdrawn()
             for role, ingest in INGEST.items():
                 batches = agent.batches(role)
                 if len(batches) > self._taken.get((device.name, role), 0):

@@ -55,12 +55,18 @@ CHAIN_NFS: tuple[tuple[str, str, dict[str, Any], tuple[str, dict[str, Any]] | No
 
 
 @pytest.fixture(scope="module")
-def lab() -> Iterator[Rack]:
+def running_rack() -> Iterator[Rack]:
     """The data centre, agents offline."""
     if reason := require_tools() or missing_tool("nft") or probe_isolation():
         pytest.skip(f"no foreign functions in the lab: {reason}")
     with rack() as running:
         yield running
+
+
+@pytest.fixture
+def lab(running_rack: Rack) -> Iterator[Rack]:
+    yield running_rack
+    running_rack.install([])
 
 
 def chain_named(name: str) -> Chain:
@@ -129,13 +135,14 @@ def test_a_foreign_firewall_makes_what_its_twin_makes(lab: Rack, root: Node) -> 
         return {name: count for name, (count, _) in figures(lab, run)["counters"].items()}
 
     wait_until(lambda: told() == hits, "nft counted every packet, and none twice")
+    dropped = hits["refused"] + hits["seven"]
+    wait_until(lambda: figures(lab, run).get("drop", 0) >= dropped, "the proxy has reported its drops")
     now = figures(lab, run)
     assert now["entered"] == len(frames)
-    assert now["drop"] == now["inferred_drops"] == hits["refused"] + hits["seven"]
+    assert now["drop"] == now["inferred_drops"] == dropped
     assert now["matched"] == len(frames) - now["drop"]
     assert now["drops_known_by"] == "markers"
     assert not {"unmatched", "overtaken", "timed_out", "refused", "crossing", "overflow", "lost"} & now.keys()
-    lab.install([])
 
 
 def test_killed_proxies_change_no_byte_and_lose_none(lab: Rack) -> None:
@@ -170,7 +177,6 @@ def test_killed_proxies_change_no_byte_and_lose_none(lab: Rack) -> None:
         if event["instance"] == "foreign/firewall"
     ]
     assert [event["lost"] for event in told] == [0] * kills
-    lab.install([])
 
 
 def test_ngrep_beside_a_firewall_sees_what_passes_its_way(lab: Rack) -> None:
@@ -200,4 +206,3 @@ def test_ngrep_beside_a_firewall_sees_what_passes_its_way(lab: Rack) -> None:
     wait_until(
         lambda: told() == wanted, f"ngrep found the {wanted} packets, those that the firewall drops too"
     )
-    lab.install([])

@@ -93,10 +93,9 @@ def test_patterns_that_ngrep_refuses_are_refused() -> None:
 def test_a_server_without_the_program_says_what_to_install(
     type_: str, params: dict[str, object], tool: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(shutil, "which", lambda name, path=None: None)
-
     @in_namespace
     def body() -> None:
+        monkeypatch.setattr(shutil, "which", lambda name, path=None: None)
         with pytest.raises(InvalidInputError, match=f"install {tool}") as caught:
             foreign_nfs_check([NfSpec("c/nf", "monitor", {}, 1, {}), NfSpec("c/nf", type_, params, 1, {})])
         assert caught.value.field == "nfs[1].type"

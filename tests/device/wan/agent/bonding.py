@@ -63,7 +63,7 @@ def bond(wan, mode, rates_bps=None, *, has_qos=False, **policy):
         return spec | {"measures_rates": True, "spreads_flows": True, "classes": QOS * has_qos} | more
 
     more, is_backhauled = policy.pop("more", {}), mode == "headquarters"
-    wan.configure(mode, has_proxy=is_backhauled, edit=edit, **{"balances": True} | policy)
+    wan.configure(mode, edit=edit, **{"balances": True, "has_proxy": is_backhauled} | policy)
 
 
 def alone(wan, mode, name, rates_bps=None):
@@ -164,5 +164,5 @@ def downloading(clients, server=(SERVER, BULK_PORT)):
             yield lambda: sum(counts)
         finally:
             done.set()
-    for each in readers:
-        each.result()
+            for each in readers:  # a broken download is the cause of what failed in the block
+                each.result()

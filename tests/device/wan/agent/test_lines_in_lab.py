@@ -155,14 +155,17 @@ def test_shapers_at_both_ends_follow_a_line_that_slows_down(wan):
 
 def test_a_guarantee_leaves_a_line_that_no_longer_holds_it(wan):
     reserved = [reservation(1, 4, ["fiber", "lte"], queue_ms=200), reservation(2, 2, ["lte"], queue_ms=400)]
-    bonded(wan, more={"reservations": reserved, "spreads_flows": False})
+    # Only a loaded line is measured. Without the proxy, the download cannot leave the fibre.
+    bond(wan, "headquarters", has_proxy=False, more={"reservations": reserved, "spreads_flows": False})
     wait_until(lambda: links_of_flows(1, port=7001) == ["fiber"], "it has its first link")
     assert links_of_flows(1, port=7002) == ["lte"]
-    with downloading([open_socket("host", "tcp", HOST)]):
+    with downloading([open_socket("host", "tcp", HOST)]) as downloaded_bytes:
+        wait_until(lambda: downloaded_bytes() > 500_000, "the download runs")
         wan.lines.impair("fiber", "rate", 3e6)
         wait_until(
             lambda: {row["link"] for row in wan.branch.rows(ROLE, "granted_bps")[-2:]} == {"lte"},
             "the branch moves it",
+            is_costly=True,
         )
     wait_until(lambda: links_of_flows(1, port=7001) == ["lte"], "so does the headquarters")
 

@@ -83,7 +83,7 @@ def test_a_router_forwards_only_through_its_chain(tmp_path: Path) -> None:
 
         box.agent.want(ROLE, None)
         box.agent.start()
-        box.agent.withdraw(ROLE)
+        box.agent.wait_withdrawn()
         assert machine() == before
         box.wait_passes(SERVER, DENIED_PORT)
 

@@ -154,7 +154,7 @@ def test_nothing_is_orphaned_after_a_crash(tmp_path, monkeypatch):
         for role in (ROLE, SERVER_ROLE):
             box.agent.want(role, None)
         box.agent.start()
-        box.agent.withdraw(ROLE, SERVER_ROLE)
+        box.agent.wait_withdrawn()
         wait_ended()
 
         crash()
