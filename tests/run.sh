@@ -8,7 +8,7 @@ PYTEST="$BIN/python -m pytest"
 PARALLEL='--dist loadgroup --no-loadscope-reorder --max-worker-restart 0 -n'
 LOGS=.pytest_cache/logs
 # More workers than cores: many slow tests wait for a timer or a daemon.
-WORKERS=${WORKERS:-3}
+WORKERS=${WORKERS:-4}
 started_s=$(date +%s)
 failed=''
 mkdir -p $LOGS

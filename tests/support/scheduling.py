@@ -17,8 +17,8 @@ CI_PARTS = ("fast", "slow", "device", "demo", "system")
 PARTS = (*CI_PARTS, "timing", "long")
 DURATIONS = Path(__file__).with_name("durations.json")
 # Portals and labs use CPU time for as long as they run, so each further one that slows them down adds work.
-# This many workers begin with them. The others begin with unit tests, which only fill the pauses.
-NETWORKS_AT_ONCE = 2
+# This many workers begin with them. The next begins with device tests, which mostly wait, and the rest with unit tests.
+PORTALS_AT_ONCE = 2
 DRIVER_NICE, FILLER_NICE = -7, 5
 _worker_pids: list[int] = []
 
@@ -102,13 +102,17 @@ class BatchScheduling(LoadGroupScheduling):
         return batch_of(nodeid) if group == nodeid else group
 
     def _assign_work_unit(self, node):
-        runs_networks = int(node.gateway.id.removeprefix("gw")) < NETWORKS_AT_ONCE
-        allowed = [batch for batch in self.workqueue if runs_networks or not _has_portal(batch)]
+        number = int(node.gateway.id.removeprefix("gw"))
+        allowed = [batch for batch in self.workqueue if number < PORTALS_AT_ONCE or not _has_portal(batch)]
         if not allowed:
             node.shutdown()
             return
-        own = [batch for batch in allowed if batch.startswith("tests/unit/") != runs_networks]
-        chosen = max(own or allowed, key=lambda batch: self._durations_s.get(batch, 0))
+        # Device tests mostly wait, so they must not be what is left at the end.
+        folders = ("system", "device") if number <= PORTALS_AT_ONCE else ("unit",)
+        preferred = ([batch for batch in allowed if batch.startswith(f"tests/{each}/")] for each in folders)
+        chosen = max(
+            next(filter(None, preferred), allowed), key=lambda batch: self._durations_s.get(batch, 0)
+        )
         self.workqueue.move_to_end(chosen, last=False)
         super()._assign_work_unit(node)
 

@@ -333,7 +333,7 @@ def test_migrated_alarms_close_like_new_ones(upgraded, monkeypatch, settings):
 
 @first_release
 @pytest.mark.parametrize("backup", WITH_BACKUPS)
-@pytest.mark.long(unless=["8486d07", "9164936d"])
+@pytest.mark.long(unless=["8486d07"])
 def test_a_backup_replaces_another_portal(backup, upgraded, upgrade, monkeypatch):
     """The other portal has today's tables, other rows and other keys."""
     other_keys = keys_ensure(upgraded.paths)

@@ -8,7 +8,7 @@ import pytest
 
 from nfvportal.server.setup import CHECKOUT
 from tests.support.costs import read_costs
-from tests.support.scheduling import NETWORKS_AT_ONCE
+from tests.support.scheduling import PORTALS_AT_ONCE
 
 TESTS = """
 import pathlib, pytest
@@ -42,12 +42,12 @@ def test_it(busy, worker_id):
 
 @pytest.mark.slow
 def test_a_folder_of_scenarios_has_one_worker_portals_are_limited_and_costs_are_recorded(tmp_path):
-    folders = ["system/shared"] * 2 + ["system"] * (NETWORKS_AT_ONCE + 1) + ["unit", "timing"]
+    folders = ["system/shared"] * 2 + ["system"] * (PORTALS_AT_ONCE + 1) + ["unit", "timing"]
     for number, folder in enumerate(folders):
         (tmp_path / "tests" / folder).mkdir(parents=True, exist_ok=True)
         (tmp_path / "tests" / folder / f"test_{number}.py").write_text(NOTING)
     options = "--disable-plugin-autoload -p xdist -p tests.support.scheduling -p tests.support.costs"
-    options += f" --costs=costs --part system --part fast -n {NETWORKS_AT_ONCE + 1} --dist loadgroup"
+    options += f" --costs=costs --part system --part fast -n {PORTALS_AT_ONCE + 1} --dist loadgroup"
     environment = os.environ | {"PYTHONPATH": str(CHECKOUT)}
     subprocess.run(
         [sys.executable, "-m", "pytest", *options.split()], cwd=tmp_path, env=environment, check=True
@@ -56,7 +56,7 @@ def test_a_folder_of_scenarios_has_one_worker_portals_are_limited_and_costs_are_
     def workers(folder):
         return {path.suffix for path in (tmp_path / "tests" / folder).rglob("*.gw?")}
 
-    assert [len(workers(each)) for each in ("system/shared", "system", "timing")] == [1, NETWORKS_AT_ONCE, 0]
+    assert [len(workers(each)) for each in ("system/shared", "system", "timing")] == [1, PORTALS_AT_ONCE, 0]
     for kind in ("file", "fixture"):
         _, cpu_s = read_costs(tmp_path / "costs", kind)
         assert len(cpu_s) == len(folders) - 1

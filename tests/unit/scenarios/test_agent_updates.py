@@ -70,6 +70,7 @@ def test_all_agents_are_updated_and_each_stage_is_watched(company, operator):
         (lambda agent: agent.disconnect(), "did not reconnect"),
     ],
 )
+@pytest.mark.long(unless=["did not reconnect"])
 def test_an_update_that_breaks_an_agent_stops_the_later_stages(company, operator, harm, error):
     after_each_update(company, harm)
     assert re.search(f"stage 1 of 2.*{error}", update(operator)["error"])

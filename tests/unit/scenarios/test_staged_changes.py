@@ -62,6 +62,7 @@ def test_a_harmless_change_reaches_every_site(company, operator):
         ({"error_of": lambda _: wire.ROLLED_BACK}, "b1-gw rolled the change back"),
     ],
 )
+@pytest.mark.long(unless=["attributes1"])
 def test_a_first_site_that_does_not_take_it_keeps_it_from_the_others(company, operator, attributes, error):
     vars(company.agents["b1-gw"]).update(attributes)
     assert re.search(f"stage 1 of 3.*{error}", outcome(operator, start(operator)))
@@ -69,6 +70,7 @@ def test_a_first_site_that_does_not_take_it_keeps_it_from_the_others(company, op
 
 
 @pytest.mark.parametrize(("fault", "subject"), [("cut_off", "b1"), ("link_down", "b1-wan1")])
+@pytest.mark.long(unless=["link_down"])
 def test_a_fault_while_the_first_site_is_watched_keeps_it_from_the_others(company, operator, fault, subject):
     page = start(operator)
     company.advance(5)

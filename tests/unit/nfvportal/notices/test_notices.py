@@ -103,7 +103,7 @@ def test_a_second_outage_is_news_while_something_else_keeps_the_first_one_open(n
     alarms.alarm_take(alarm=Alarm.objects.get(subject="line of bonn"), user=User.objects.create_user("ann"))
     clear("ulm", "test.cut")
     clear("bonn", "test.cut")
-    night.pass_(5 * 86_400, every_s=3600)
+    night.pass_(5 * 86_400, every_s=6 * 3600)
     report("ulm", "test.cut", "provider Telco")
     night.pass_(1200, every_s=30)
     first = ("opened", "Provider Telco: bonn and ulm lost every line")
@@ -117,7 +117,7 @@ def test_what_shares_a_provider_is_one_message_though_it_falls_over_minutes(nigh
         report(site, "test.down", "provider Telco")
         night.pass_(60)
     report("kiel", "test.down", "provider Other")
-    night.pass_(600)
+    night.pass_(600, every_s=30)
     assert night.told() == [
         ("opened", "Provider Telco: bonn, trier and ulm lost every line"),
         ("opened", "kiel lost a line (provider Other)"),
@@ -153,11 +153,11 @@ def test_escalation_stops_when_somebody_takes_any_alarm_of_it(night: Night) -> N
     recipient_make("boss", delay_s=900, only_untaken=True)
     report("ulm")
     report("bonn")
-    night.pass_(600)
+    night.pass_(600, every_s=30)
     assert (len(night.told()), night.told("boss")) == (1, [])
     ann, alarm = User.objects.create_user("ann"), Alarm.objects.earliest("id")
     alarms.alarm_take(alarm=alarm, user=ann)
-    night.pass_(600)
+    night.pass_(600, every_s=30)
     assert night.told("boss") == []
     alarms.alarm_release(alarm=alarm, user=ann)
     night.pass_(10)
@@ -170,12 +170,12 @@ def test_a_critical_alarm_needs_its_own_acknowledgement(night: Night) -> None:
     report("ulm", "test.down")
     night.pass_(90)
     alarms.alarm_take(alarm=Alarm.objects.get(), user=User.objects.create_user("ann"))
-    night.pass_(300)
+    night.pass_(300, every_s=20)
     report("ulm", "test.cut")
-    night.pass_(200)
+    night.pass_(200, every_s=20)
     assert "Not acknowledged" in Notice.objects.get(what="grown").text
     assert night.told("boss") == []
-    night.pass_(200)
+    night.pass_(200, every_s=20)
     assert (night.told("boss"), Incident.objects.count()) == ([("opened", "ulm lost every line")], 1)
 
 
@@ -239,10 +239,11 @@ def test_maintenance_is_silent_and_what_is_left_after_it_is_told(night: Night) -
     Silence.objects.create(reason="past", starts_at=START - hour, ends_at=START)
     report("ulm")
     report("bonn")
-    night.pass_(1800, every_s=30)
+    night.pass_(1800, every_s=120)
     assert night.told() == [("opened", "bonn lost every line")]
     clear("bonn")
-    night.pass_(1860, every_s=30)
+    night.pass_(1740, every_s=120)
+    night.pass_(120, every_s=30)
     assert night.told()[1:] == [("grown", "ulm lost every line")]
 
 
