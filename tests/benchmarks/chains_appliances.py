@@ -44,11 +44,11 @@ def appliance_rows(options: BenchOptions) -> list[Row]:
 def _measure(options):
     rows, rounds = [], 1 if options.quick else 3
     with _cabled() as cabled:
-        for name, (is_offloaded, mtu) in CASES.items():
+        for number, (name, (is_offloaded, mtu)) in enumerate(CASES.items()):
             with served_box(is_router=False) as box:
                 for fabric in ("fabric0", "fabric1") if mtu else ():
                     ip(HERE, f"link set {fabric} mtu {mtu}")
-                instances = {"box": [Machine("one").spec]}
+                instances = {"box": [Machine(f"case{number}").spec]}
                 box.deploy(between(appliance()), appliances=instances, offloads_flows=is_offloaded)
                 box.wait_passes()
                 rows += _rows(name, box, cabled, rounds, has_goals=is_offloaded)
@@ -111,7 +111,7 @@ def _limited(*names):
 
 def _spread_rows(rounds):
     flags = "-P", str(CONNECTIONS)
-    with _limited("one") as single, _limited("one", "two") as both:
+    with _limited("alone") as single, _limited("one", "two") as both:
         runs = [(*transfer(both, *flags), *transfer(single, *flags)) for _ in range(rounds)]
     return compared_rows(
         f"appliance: two bridges of {LIMIT}/s, {CONNECTIONS} connections", "one", runs, SPREAD_GOAL
