@@ -185,7 +185,7 @@ def _mix_rows(rounds):
 def _alerts(box):
     """Return for each rule how many flows have matched it."""
     time.sleep(0.5)  # the log is written after the verdict
-    path = getattr(box, "events_file", None) or next(box.agent.folder.glob(f"**/{EVENTS_FILE}"))
+    path = getattr(box, "events_file", None) or next(box.agent.folder.glob("**/eve.json"))
     events = map(json.loads, path.read_text().splitlines())
     matches = {(one["alert"]["signature_id"], one["flow_id"]) for one in events if "alert" in one}
     return Counter(sid for sid, _ in matches)
