@@ -69,7 +69,7 @@ def gateway_spec(side: str, multiplier: int = 5) -> dict[str, Any]:
 class GatewayJournal(AgentFiles):
     """A gateway's agent in the lab, with its events folded to the present state of its links."""
 
-    mark = 0  # the length of the journal when the branch was last mended
+    mark = 0  # the length of the journal when the branch was last restored
 
     def news(self, kind: str) -> list[dict[str, Any]]:
         """Return the data of the events of a type since the mark."""
