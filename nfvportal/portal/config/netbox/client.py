@@ -8,6 +8,7 @@ import json
 import ssl
 import time
 from collections.abc import Callable, Mapping
+from contextlib import closing
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -156,21 +157,17 @@ class Client:
             count = page["count"]
 
     def _request(self, endpoint: str, query: Mapping[str, Any]) -> tuple[int, str, bytes]:
-        headers = {"Authorization": self._authorization, "Accept": "application/json"}
+        headers = {
+            "Authorization": self._authorization,
+            "Accept": "application/json",
+            "Accept-Encoding": "gzip",
+            "User-Agent": "nfvportal",
+        }
+        request = requests.Request("GET", f"{self._api}/{endpoint}/", headers, params=dict(query)).prepare()
         deadline_s, body = time.monotonic() + RESPONSE_TIMEOUT_S, bytearray()
-        with requests.Session() as session:
-            session.trust_env = False  # a proxy must not get the token, and .netrc must not replace it
-            session.headers["User-Agent"] = "nfvportal"
-            if self._tls:
-                session.mount("https://", _OwnTrust(self._tls))
-            response = session.get(
-                f"{self._api}/{endpoint}/",
-                params=query,
-                headers=headers,
-                timeout=(CONNECT_TIMEOUT_S, RESPONSE_TIMEOUT_S),
-                allow_redirects=False,
-                stream=True,
-            )
+        # No session: it would use the environment's proxy and .netrc, and read a redirect's body without a limit.
+        with closing(_OwnTrust(self._tls) if self._tls else HTTPAdapter()) as adapter:
+            response = adapter.send(request, stream=True, timeout=(CONNECT_TIMEOUT_S, RESPONSE_TIMEOUT_S))
             with response:
                 while chunk := response.raw.read1(2**16, decode_content=True):
                     body += chunk

@@ -97,6 +97,8 @@ def test_redirect_does_not_take_the_token_elsewhere(netbox):
         ((200, {}, {"count": 9, "next": "more", "results": []}), "changed each time"),
         ((200, {}, {"count": 10**6, "next": "more", "results": []}), "more than 200,000"),
         ((200, {}, b" " * 2000), "exceeds 1,000 bytes"),
+        ((302, {"Location": "/login/"}, b" " * 2000), "exceeds 1,000 bytes"),
+        ((302, {"Location": "http://["}, b""), "redirects to"),
     ],
 )
 def test_errors_name_their_cause(netbox, monkeypatch, response, cause):
