@@ -13,7 +13,7 @@ from apps.chains.services.chains import chain_create
 from apps.chains.services.deployments import deployment_activate, deployment_begin, deployment_finish
 from apps.chains.services.plans import plan_make
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.desired_states import desired_state_applied, devices_mark, marked_reconcile
+from nfvportal.portal.inventory.desired_states import desired_states_applied, devices_mark, marked_reconcile
 from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Site
 
 Body = dict[str, Any]
@@ -103,10 +103,12 @@ def devices_answer(*, ok: bool = True, error: str = "", role: str = "") -> None:
     """Say for all devices that they applied (or refused) what they shall hold now."""
     marked_reconcile()
     states = DesiredState.objects.filter(role__startswith=role) if role else DesiredState.objects.all()
-    for state in states:
-        desired_state_applied(
-            device_id=state.device_id, role=state.role, revision=state.revision, ok=ok, error=error
-        )
+    desired_states_applied(
+        [
+            (device_id, {"role": name, "revision": revision, "ok": ok, "error": error})
+            for device_id, name, revision in states.values_list("device", "role", "revision")
+        ]
+    )
 
 
 def agent_event(type_: str, device: str = "dc-classifier", **data: Any) -> Event:
@@ -118,12 +120,10 @@ def agent_event(type_: str, device: str = "dc-classifier", **data: Any) -> Event
 
 
 def deployed(chain: Chain, plan: Plan | None = None, job_id: uuid.UUID | None = None) -> Deployment:
-    """Return a live deployment of a plan, with devices that obey at once."""
+    """Return a live deployment of a plan, with devices that have applied its last step."""
     plan = plan or plan_of(chain)
     row = deployment_begin(plan_id=plan.pk, job_id=job_id or uuid.uuid4(), actor=None)
-    devices_answer()
     deployment_activate(row)
-    devices_answer()
     deployment_finish(row, {"held_packets": 3, "waited_ms": 1.5, "lost": 0})
     devices_answer()
     return Deployment.objects.select_related("chain", "plan").get(pk=row.pk)

@@ -30,13 +30,18 @@ def tables_analyze() -> None:
         cursor.execute("ANALYZE")
 
 
-def _counts() -> dict[str, int]:
-    """Return the tables that hold rows, when nobody writes any more: those rows would be the next test's."""
+def table_names() -> list[str]:
     with connection.cursor() as cursor:
         cursor.execute(_TABLES)
-        names = [name for (name,) in cursor.fetchall()]
-        if not names:  # of the tests of this run none has a database
-            return {}
+        return [name for (name,) in cursor.fetchall()]
+
+
+def _counts() -> dict[str, int]:
+    """Return the tables that hold rows, when nobody writes any more: those rows would be the next test's."""
+    names = table_names()
+    if not names:  # of the tests of this run none has a database
+        return {}
+    with connection.cursor() as cursor:
         cursor.execute(f"LOCK TABLE {', '.join(names)} IN EXCLUSIVE MODE")
         cursor.execute(" UNION ALL ".join(f"SELECT '{name}', count(*) FROM {name}" for name in names))
         return {name: count for name, count in cursor.fetchall() if count}

@@ -18,6 +18,7 @@ from nfvportal.portal.inventory.models import DesiredState, Device, Interface
 from tests.support.chains import box_make, chain_make, classifier_columns, deployed, devices_answer, runnable
 from tests.support.devices import desired_spec
 from tests.support.people import session_client
+from tests.support.remembered import remembered
 from tests.unit.chains.attached import chains_at, lasting
 
 pytestmark = pytest.mark.usefixtures("catalogue")
@@ -44,6 +45,7 @@ def take_over():
 
 
 @pytest.fixture(autouse=True)
+@remembered
 def gateways(catalogue):
     first = box_make("gw", mode="routed")
     change("gw", roles=[*first.roles, "wan.gateway", "mptcp.enforcer", "cluster.member"])
@@ -52,6 +54,7 @@ def gateways(catalogue):
 
 
 @pytest.fixture
+@remembered
 def live():
     return deployed(runnable("edge", ("firewall",)))
 

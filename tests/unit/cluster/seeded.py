@@ -8,9 +8,11 @@ from django.utils import timezone
 from apps.cluster.models import Cluster, ClusterMember
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.seeds import seed_demo
+from tests.support.remembered import remembered
 
 
 @pytest.fixture
+@remembered
 def cluster(tmp_path: Path) -> Cluster:
     """The lab's cluster, as if all members had answered."""
     seed_demo(tmp_path, "control")

@@ -11,6 +11,7 @@ from apps.wan.tasks import ingest_gateway_samples, reconcile_state
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device, Site
 from tests.support.people import session_client
+from tests.support.remembered import remembered
 from tests.unit.wan.branches import device_make
 
 MAC = "02:00:00:00:00:07"
@@ -33,6 +34,7 @@ def branch_add(client, name, number, **more):
 
 
 @pytest.fixture
+@remembered
 def admin(db):
     device_make("hq", "hq-gw", "wan.gateway", wan1=["203.0.113.2/30"], lan0=["10.20.0.1/24"])
     client = session_client("admin")

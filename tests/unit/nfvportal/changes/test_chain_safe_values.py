@@ -18,12 +18,12 @@ from nfvportal.portal.config.models import AppliedSafeValues, ChangeRecord, Chan
 from nfvportal.portal.config.upgrade.selectors import undecided_alarms
 from nfvportal.portal.config.upgrade.services import safe_values_apply
 from nfvportal.portal.inventory.models import Device
-from nfvportal.portal.jobs import services as jobs
 from tests.support.chains import deployed, runnable, servers_report
 from tests.support.configuration import apply
 from tests.support.devices import desired_spec
 from tests.support.form_pages import FormPage
 from tests.support.interfaces import act
+from tests.support.remembered import remembered
 from tests.unit.nfvportal.changes.edit_pages import revert_page
 
 GATEWAY = "shop-gw"
@@ -46,8 +46,8 @@ NFTABLES = {"name": "nft", "type": "nftables", "params": {"ruleset": RULESET, "b
 
 
 @pytest.fixture(autouse=True)
-def gateway(admin, monkeypatch):
-    monkeypatch.setattr(jobs, "enqueue", lambda job: None)
+@remembered
+def gateway(admin):
     catalogue_seed()
     apply(
         {

@@ -24,6 +24,7 @@ from tests.support.chains import deployed, plan_of, runnable
 from tests.support.configuration import apply, exported, rejected
 from tests.support.devices import desired_spec
 from tests.support.form_pages import FormPage
+from tests.support.remembered import remembered
 from tests.unit.nfvportal.changes.edit_pages import restricted
 
 GATEWAY = "shop-gw"
@@ -33,6 +34,7 @@ SPARE = {"device": GATEWAY, "lan_interface": "eth8", "wan_interface": "eth9"}
 
 
 @pytest.fixture
+@remembered
 def gateway(admin):
     catalogue_seed()
     Device.objects.filter(name=GATEWAY).update(
@@ -42,6 +44,7 @@ def gateway(admin):
 
 
 @pytest.fixture
+@remembered
 def attached(gateway):
     apply({"chains.attachment_points": [POINT]})
     return gateway
@@ -180,6 +183,7 @@ def test_a_chain_follows_a_network_by_its_name(admin, attached):
 
 
 @pytest.fixture
+@remembered
 def literals(attached):
     deployed(runnable("web", ("monitor",), attachment=GATEWAY, match={"src": "10.11.1.0/24"}))
     apply(

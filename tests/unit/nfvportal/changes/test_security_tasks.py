@@ -17,6 +17,7 @@ from tests.support.chains import agent_event, devices_answer, server_columns
 from tests.support.configuration import apply, exported
 from tests.support.devices import desired_spec
 from tests.support.form_pages import FormPage
+from tests.support.remembered import remembered
 from tests.unit.nfvportal.changes.edit_pages import restricted
 from tests.unit.nfvportal.changes.security_tab import (
     BLOCK,
@@ -40,6 +41,7 @@ from tests.unit.nfvportal.changes.security_tab import (
 
 
 @pytest.fixture(autouse=True)
+@remembered
 def gateway(admin):
     return online_gateway()
 

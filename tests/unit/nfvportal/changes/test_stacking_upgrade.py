@@ -14,10 +14,10 @@ from nfvportal.portal.config.models import AppliedSafeValues, ChangeSet
 from nfvportal.portal.config.upgrade.selectors import undecided_alarms
 from nfvportal.portal.config.upgrade.services import safe_values_apply, unsafe_values_check
 from nfvportal.portal.inventory.models import Device
-from nfvportal.portal.jobs import services as jobs
 from tests.support.chains import deployed, servers_report
 from tests.support.configuration import apply
 from tests.support.form_pages import FormPage
+from tests.support.remembered import remembered
 
 GATEWAY = "shop-gw"
 GUESTS = {"match": {"src": "10.77.0.0/24"}}
@@ -31,8 +31,8 @@ def nat(public):
 
 
 @pytest.fixture(autouse=True)
-def _gateway(admin, monkeypatch):
-    monkeypatch.setattr(jobs, "enqueue", lambda job: None)
+@remembered
+def _gateway(admin):
     catalogue_seed()
     apply(
         {

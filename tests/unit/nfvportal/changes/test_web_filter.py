@@ -18,6 +18,7 @@ from tests.support.chains import devices_answer, server_columns
 from tests.support.configuration import apply, exported
 from tests.support.devices import desired_spec
 from tests.support.form_pages import FormPage
+from tests.support.remembered import remembered
 from tests.unit.nfvportal.changes.security_tab import (
     BLOCK,
     FILTER,
@@ -41,6 +42,7 @@ OFFICE = {"gateway": GATEWAY, "name": "office", "interface": "lan2", "address": 
 
 
 @pytest.fixture(autouse=True)
+@remembered
 def gateway(admin):
     found = online_gateway()
     apply({"wan.networks": [OFFICE], "block_lists": [{"name": "ads", "entries": "ads.test"}]})
