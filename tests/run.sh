@@ -9,6 +9,8 @@ PARALLEL='--dist loadgroup --no-loadscope-reorder --max-worker-restart 0 -n'
 LOGS=.pytest_cache/logs
 # More workers than cores: many slow tests wait for a timer or a daemon.
 WORKERS=${WORKERS:-4}
+# Or each of the many processes that import NumPy starts threads, which spin.
+export OPENBLAS_NUM_THREADS=1
 started_s=$(date +%s)
 failed=''
 mkdir -p $LOGS
@@ -44,6 +46,12 @@ compile_kernels() {
     sh nfvportal/server/setup.sh loops
 }
 
+# Collecting compiles the test files and creates the database template once, and not in every worker.
+prepare_tests() {
+    compile_kernels || return
+    $PYTEST --collect-only >/dev/null 2>&1 || true
+}
+
 case "${1:-}" in
 lint)
     run_linters
@@ -53,14 +61,12 @@ quick)
     run_tests quick tests/unit --part fast $PARALLEL 3
     ;;
 test)
-    compile_kernels >"$LOGS/kernels.txt" 2>&1 &
+    prepare_tests >"$LOGS/kernels.txt" 2>&1 &
     kernels=$!
     run_linters
-    # Compiles the test files and creates the database template once, and not in every worker.
-    $PYTEST --collect-only tests/unit >/dev/null 2>&1
     step kernels wait $kernels
     cat "$LOGS/kernels.txt"
-    # The demo asserts rates, and needs more than one core.
+    # The demo needs more than one core.
     run_tests demo tests/system/demo --part demo
     run_tests fast tests/unit --part fast $PARALLEL 3
     ;;
