@@ -62,19 +62,6 @@ def portal_frozen(portal):
 
 
 @contextlib.contextmanager
-def portal_down(portal):
-    """End all of the portal's processes but its databases; its supervisor starts them again afterwards."""
-    portal.process.send_signal(signal.SIGSTOP)
-    try:
-        for part, pid in portal.instance()["pids"].items():
-            if pid and part not in ("postgres", "valkey"):
-                os.kill(pid, signal.SIGKILL)
-        yield
-    finally:
-        portal.process.send_signal(signal.SIGCONT)
-
-
-@contextlib.contextmanager
 def cut(name: str, port: str, match: str = "") -> Iterator[None]:
     """Drop what passes a port in either direction, or only what matches. The carrier stays up."""
     table = f"inet cut_{port}"

@@ -119,6 +119,7 @@ def test_etcd_grows_and_drops_a_leader_without_an_agent(tmp_path):
             expect("kept", file, addresses[name], "range", key="a")
 
 
+@pytest.mark.long
 def test_the_life_of_a_raft_cluster(tmp_path):
     (archive := tmp_path / "agent.zip").write_bytes(agent_archive())
     with deployed("raft", tmp_path, code=archive) as service:

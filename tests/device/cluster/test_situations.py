@@ -90,6 +90,7 @@ def leader_move(bed, leader: str, heir: str) -> None:
     etcd_post(leader, "/v3/maintenance/transfer-leadership", {"targetID": str(target)})
 
 
+@pytest.mark.long
 def test_firewalls_that_spare_the_connections_of_etcd_raise_no_alarm_and_probes_are_not_logged(
     count: int,
 ) -> None:
@@ -234,6 +235,7 @@ def test_recovery_is_not_predicted_for_long_when_no_probe_finds_the_cause(count:
             diagnosed(bed, "down", "over 5 election timeouts", [victim])
 
 
+@pytest.mark.long
 def test_a_delayed_poll_invents_no_election(count: int, monkeypatch: pytest.MonkeyPatch) -> None:
     with monitored(count) as bed:
         bed.register()

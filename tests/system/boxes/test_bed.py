@@ -26,6 +26,7 @@ def test_a_scenario_leaves_no_chain_device_machine_or_program(bed, operator):
     assert pids_of("older") == []
 
 
+@pytest.mark.long
 def test_beds_share_no_name_and_have_no_route_out(bed):
     add_machines("same")
     assert not bed.outside(os.path.exists, "/run/netns/same")

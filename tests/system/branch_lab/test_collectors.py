@@ -1,5 +1,6 @@
 """The table of collectors on the page of Multipath TCP: what an agent answers is read there."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage, press_until_focused
@@ -30,6 +31,7 @@ device.save()
 """
 
 
+@pytest.mark.long
 def test_collector_is_told_whom_to_hear_and_says_why_it_does_not(
     admin_page: Page, watched: WatchedPage, portal: WholePortal
 ) -> None:

@@ -41,6 +41,7 @@ def test_job_appears_and_moves(admin_page: Page, running_job: str) -> None:
     expect(row.get_by_role("button")).to_have_count(0)
 
 
+@pytest.mark.long
 def test_job_page_cancels(admin_page: Page, running_job: str) -> None:
     admin_page.locator(f'[data-job="{running_job}"] a').click()
     expect(admin_page).to_have_url(re.compile(f"/jobs/{running_job}/"))

@@ -83,6 +83,7 @@ def test_throughput_never_exceeds_the_bandwidth(wan_page: Page) -> None:
     assert shown == [4e6, 10e6, None]
 
 
+@pytest.mark.long
 def test_a_card_is_lossy_while_its_link_loses_packets(wan_page: Page) -> None:
     states = wan_page.evaluate("""async () => {
         const source = document.querySelector('script[src*="pair_page"]').src;
@@ -131,6 +132,7 @@ def log_in_by_keyboard(watched: WatchedPage, password: str) -> None:
     page.wait_for_url("**/sites/**")
 
 
+@pytest.mark.long
 def test_page_says_stale_while_the_web_process_is_gone(
     wan_page: Page, watched: WatchedPage, portal: WholePortal
 ) -> None:

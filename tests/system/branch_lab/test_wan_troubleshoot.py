@@ -1,5 +1,6 @@
 """The checks on the tab Tools, from the button to the agents of a real lab and back."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage
@@ -10,6 +11,7 @@ from tests.system.pages.looks import assert_all_looks
 FIREWALL = "table ip own { chain pass { type filter hook forward priority 0; tcp dport 25 drop; }; }"
 
 
+@pytest.mark.long
 def test_checks_run_on_both_gateways(admin_page: Page, watched: WatchedPage, portal: WholePortal) -> None:
     lab, page = portal.lab(), admin_page
     watched.open("/wan/pairs/branch-hq/")

@@ -113,6 +113,7 @@ def test_the_commands_of_the_tour(portal: WholePortal) -> None:
     portal.lab().clear("fiber")
 
 
+@pytest.mark.long
 def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
     # The tour has just requested full traffic.
     portal.operator.browser.request("POST", "/api/v1/lab/traffic/", b'{"duration_s": 0}', "application/json")

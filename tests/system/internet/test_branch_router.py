@@ -146,6 +146,7 @@ def test_a_headquarters_behind_one_to_one_nat(operator):
         enter_address(f"{HEADQUARTERS}/30")
 
 
+@pytest.mark.long
 def test_a_tunnel_follows_a_new_public_address(operator):
     renumber("isp3", "up0", "198.51.100.51/28", "198.51.100.49")
     try:

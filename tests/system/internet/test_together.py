@@ -1,7 +1,7 @@
 """Random combinations of features on one gateway: the guarantees of the packet path hold, and its explanation is true.
 
 A walk starts with everything on, and each step changes a few features. ``NFV_TEST_SEED`` selects another walk.
-CI plays that first step, for the roles and BGP that ``tests/system/walk`` lacks.
+It has the roles and BGP that ``tests/system/walk`` lacks.
 """
 
 import os
@@ -141,6 +141,7 @@ def check(features, enabled, packet, expected):
 
 
 @pytest.mark.parametrize(("step", "mode", "enabled"), list(walk(repetitions(1, long=100))))
+@pytest.mark.long
 def test_the_guarantees_hold_and_the_explanation_is_true(features, step, mode, enabled):
     operator = features.operator
     operator.wait_up()

@@ -110,6 +110,7 @@ def test_the_demo_passes_its_check_and_writes_nothing_into_the_package(installed
     assert files_in(installed.home / "venv") == before
 
 
+@pytest.mark.long
 def test_the_example_plugin_works_and_keeps_its_data_until_it_is_purged(installed):
     with installed.portal(**PLUGIN) as operator:
         assert (

@@ -88,6 +88,7 @@ def test_a_drag_beside_the_board_changes_nothing(board: Page) -> None:
     expect(board.locator("#undo")).to_be_disabled()
 
 
+@pytest.mark.long
 def test_keyboard_only_draw_move_remove_undo_and_save(
     board: Page, chain: Callable[..., str], watched: WatchedPage
 ) -> None:
@@ -219,6 +220,7 @@ def test_two_operators_get_the_merge_view(
     expect(admin_page.locator("#undo")).to_be_disabled()
 
 
+@pytest.mark.long
 def test_merge_now_saves_the_rules_of_both(
     watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
 ) -> None:

@@ -12,6 +12,7 @@ from tests.system.pages.chain_editor import chain as chain
 from tests.system.pages.looks import assert_all_looks
 
 
+@pytest.mark.long
 def test_plans_are_made_sorted_and_filtered_without_losing_focus(
     watched: WatchedPage, admin_page: Page
 ) -> None:
@@ -155,6 +156,7 @@ def test_an_edit_conflict_of_a_type_is_resolved(watched: WatchedPage, admin_page
     call(admin_page, "DELETE", "nf-types/shared/", headers={"If-Match": "*"})
 
 
+@pytest.mark.long
 def test_viewers_see_everything_and_no_control(
     browser: Browser, portal: WholePortal, admin_page: Page, chain: Callable[..., str]
 ) -> None:

@@ -112,6 +112,7 @@ def test_a_site_pair_is_edited_twice_and_the_list_shows_what_changed(page, site)
     expect(page.locator("tbody")).to_have_text("No changes.")
 
 
+@pytest.mark.long
 def test_a_network_is_deleted_after_a_confirmation_and_restored(page, site):
     click(page, "LAN", "Add network")
     for label, text in (("Name", "guests"), ("Interface", "lan9"), ("Gateway address", "10.71.20.1")):

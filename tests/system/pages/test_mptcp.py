@@ -118,6 +118,7 @@ def test_connection_page_reads_in_both_themes_wide_and_narrow(
             assert_all_looks(page, path)
 
 
+@pytest.mark.long
 def test_keyboard_alone_from_list_to_connection_and_its_direction(
     admin_page: Page, watched: WatchedPage, capture_path: Path
 ) -> None:
@@ -172,6 +173,7 @@ def test_block_asks_for_a_reason_and_unblock_ends_it(read_capture: Page, watched
     expect(row).to_contain_text("unblocked")
 
 
+@pytest.mark.long
 def test_viewer_may_look_and_not_decide(read_capture: Page, browser: Browser, portal: WholePortal) -> None:
     address = read_capture.locator("#connections a").first.get_attribute("href")
     assert address

@@ -34,6 +34,7 @@ def watched(browser: Browser, portal: WholePortal) -> Iterator[WatchedPage]:
         yield page
 
 
+@pytest.mark.long
 def test_an_outage_is_acknowledged_by_keyboard(watched: WatchedPage, scene: WholePortal) -> None:
     page = watched.page
     scene.manage("shell", "--command", SCENE + "s = sites_make(); links_make(s[2], s); night_make(s)")

@@ -96,6 +96,7 @@ def branch(file_bed):
 
 
 @pytest.mark.parametrize(("model", "field", "value"), selected())
+@pytest.mark.long(unless=["capacity_bps"])
 def test_the_agent_applies_the_correction(operator, branch, model, field, value):
     table, key = ROWS[model]
     before = operator.row(table, key)

@@ -49,7 +49,7 @@ def kiosk():
 
 
 @pytest.mark.parametrize("release", RELEASES)
-@pytest.mark.long(unless=["a82d4e8", "9164936d"])
+@pytest.mark.long(unless=["9164936d"])
 def test_every_object_takes_its_values_and_a_revert_restores_the_configuration(upgraded):
     before = config_export()
     lines = safe_values_apply()

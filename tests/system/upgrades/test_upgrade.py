@@ -221,6 +221,7 @@ def test_secrets_open_with_the_stored_keys(upgraded):
 
 
 @every_release
+@pytest.mark.long(unless=["a82d4e8", "9164936d"])
 def test_the_exported_configuration_has_no_secret_and_applies_without_changes(release, upgrade, upgraded):
     document = config_export()
     (subscription,) = upgrade(release).before["mptcp_subscription"]

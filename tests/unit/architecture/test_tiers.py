@@ -75,6 +75,7 @@ def left_out(root, output):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_every_test_function_is_in_a_tier(tmp_path):
     assert left_out(CHECKOUT, tmp_path / "collected.json") == {}
 

@@ -17,6 +17,7 @@ pytestmark = [
 ]
 
 
+@pytest.mark.long
 def test_members_of_an_older_agent_restart_to_use_a_switch_and_keep_their_data(tmp_path):
     def is_probing(status):
         return any("entries to 0 of 2 followers" in one["detail"] for one in status["members"])

@@ -142,6 +142,7 @@ def test_killed_process_gives_the_lease_up_at_once() -> None:
     wait_until(is_free, "the dead process's lease is free")
 
 
+@pytest.mark.long
 def test_two_workers_share_the_domains(servers: Servers) -> None:
     gateways = [gateway_make(f"gw-{index}") for index in range(4)]
     scenes = {gateway.name: [SceneConnection(number) for number in range(1, 6)] for gateway in gateways}

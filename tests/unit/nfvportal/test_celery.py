@@ -110,6 +110,7 @@ def test_a_task_that_collides_with_a_deletion_is_run_once_more(monkeypatch, retr
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_task_that_waits_longer_than_the_visibility_timeout_is_delivered_once(celery_worker_process):
     """A retry is such a task; each further delivery would start retries of its own."""
     marker = "nfvportal:heartbeat:engine"

@@ -13,19 +13,14 @@ from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.inventory.models import Device, Site
 from tests.support.alarms import alarm_make
-from tests.support.examples import repetitions
 from tests.support.people import session_client
 from tests.unit.nfvportal.changes.filled_sections import fill
 
-# Role, whether it is restricted to sites, and staff status.
+ROLES = ("viewer", "operator", "admin")
 USERS = [
-    *(
-        (role, is_restricted, False)
-        for role in ("viewer", "operator", "admin")
-        for is_restricted in (False, True)
-    ),
-    ("viewer", False, True),
-    ("admin", False, True),
+    *(pytest.param(role, False, False, id=role) for role in ROLES),
+    *(pytest.param(role, True, False, id=f"restricted {role}") for role in ROLES),
+    *(pytest.param(role, False, True, id=f"staff {role}") for role in ("viewer", "admin")),
 ]
 SKIPPED = ("/static/", "/manual/", "/logout/", "/api/docs")
 # A branch differs from a headquarters, and a deployed cluster from a monitored one.
@@ -64,18 +59,15 @@ def refused_links(client):
 
 
 @pytest.mark.slow
-def test_every_link_of_every_role_opens(db, tmp_path, subtests):
+@pytest.mark.parametrize(("role", "is_restricted", "is_staff"), USERS)
+@pytest.mark.long(unless=["restricted operator"])
+def test_every_link_of_a_role_opens(db, tmp_path, role, is_restricted, is_staff):
     fill(tmp_path, User.objects.create(username="filler", is_superuser=True))
     gateway = Device.objects.get(name="gw-a")
     for name, kind in KINDS.items():
         if "{" not in kind.page:
             alarm_make(kind=name, key=f"device:{gateway.pk}", device_id=gateway.pk, site_id=gateway.site_id)
-    for role, is_restricted, is_staff in repetitions(
-        [("operator", True, False), ("admin", False, True)], long=USERS
-    ):
-        with subtests.test(role=role, is_restricted=is_restricted, is_staff=is_staff):
-            User.objects.filter(username=f"session-{role}").update(username=f"{role}-{User.objects.count()}")
-            client = session_client(role, is_staff=is_staff)
-            for site in Site.objects.filter(name__in=[gateway.site.name, "lyon"] * is_restricted):
-                SiteLimit.objects.create(user=User.objects.get(username=f"session-{role}"), site=site)
-            assert refused_links(client) == {}
+    client = session_client(role, is_staff=is_staff)
+    for site in Site.objects.filter(name__in=[gateway.site.name, "lyon"] * is_restricted):
+        SiteLimit.objects.create(user=User.objects.get(username=f"session-{role}"), site=site)
+    assert refused_links(client) == {}

@@ -156,6 +156,7 @@ def test_a_cancelled_update_starts_no_further_stage(company, operator):
     assert operator.start_job(URL) != job_id
 
 
+@pytest.mark.long
 def test_a_bad_update_reaches_only_the_standby_of_two_gateways(company, operator):
     operator.call("inventory/devices", name="b1-standby", site="b1", kind="gateway")
     Device.objects.filter(name="b1-standby").update(standby_for=operator.device_id("b1-gw"))
@@ -177,6 +178,7 @@ def test_an_alarm_from_the_agents_own_restart_gets_time_to_close(company, operat
     assert ended(operator, job_id)["result"] == {"updated": 1}
 
 
+@pytest.mark.long
 def test_each_attempt_begins_with_another_device_and_checks_its_input(company, operator):
     """Otherwise a device that cannot update would keep all the others from it."""
     assert "stage_size" in str(operator.post(URL, {"stage_size": 0}, status=400))

@@ -20,6 +20,7 @@ def company(bed, operator, mailbox):
     return bed
 
 
+@pytest.mark.long
 def test_two_sites_that_go_dark_together_are_one_mail_and_one_more_at_the_end(company, operator, mailbox):
     with company.cut_off("b1"), company.cut_off("b2"):
         company.advance(160, step_s=20)
@@ -66,6 +67,7 @@ def test_a_restart_of_the_portal_or_of_an_agent_raises_no_alarm(company, operato
     assert set(operator.states().values()) == {"up"}
 
 
+@pytest.mark.long
 def test_a_mail_that_the_server_rejects_is_sent_again(company, mailbox):
     mailbox.refusals = ["451 Try later"] * 2
     with company.cut_off("b1"):

@@ -50,6 +50,7 @@ def test_it_stops_at_the_site_that_it_breaks_and_one_revert_restores_all(company
         assert "new0" not in str(company.agents[f"{site}-gw"].specs)
 
 
+@pytest.mark.long
 def test_a_harmless_change_reaches_every_site(company, operator):
     assert "Rollout : succeeded" in outcome(operator, start(operator))
     assert all("new0" in str(company.agents[f"{site}-gw"].specs) for site in SITES)
@@ -70,7 +71,7 @@ def test_a_first_site_that_does_not_take_it_keeps_it_from_the_others(company, op
 
 
 @pytest.mark.parametrize(("fault", "subject"), [("cut_off", "b1"), ("link_down", "b1-wan1")])
-@pytest.mark.long(unless=["link_down"])
+@pytest.mark.long
 def test_a_fault_while_the_first_site_is_watched_keeps_it_from_the_others(company, operator, fault, subject):
     page = start(operator)
     company.advance(5)

@@ -96,12 +96,14 @@ def test_creating_changing_rolling_back_and_deleting(box):
     assert not ManagedChain.objects.exists()
 
 
+@pytest.mark.long
 def test_a_chain_that_fails_takes_the_reservations_with_it(box):
     killed_throughout(lambda: create(functions=MONITOR), rejecting_role="chains.server")
     assert killed_throughout(advance) == NOTHING
     assert "no room" in Slice.objects.get(state="failed").problem
 
 
+@pytest.mark.long
 def test_opening_and_closing_a_window(box):
     create(functions=MONITOR, window={"starts_at": "2099-01-01"})
     for window, expected in (({}, whole(10)), ({"ends_at": "2001-01-01"}, NOTHING)):

@@ -128,6 +128,7 @@ def test_proxy_whose_gateway_lost_its_address_in_the_inventory_says_so(pair: Sit
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_comparison_of_200_pairs_writes_nothing_while_nothing_is_new() -> None:
     branches_make(range(1, 201), headquarters_make())
     _say("up")

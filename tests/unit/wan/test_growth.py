@@ -111,6 +111,7 @@ def test_an_import_marks_each_device_once_and_asks_for_one_computation(
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_many_marks_are_computed_in_batches_with_the_same_result(hubs, monkeypatch):
     monkeypatch.setattr("apps.wan.services.internet.INTERNET_PROBE_INTERVAL_MS", 10)
     add(range(1, 21))

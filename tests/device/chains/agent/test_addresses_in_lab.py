@@ -136,6 +136,7 @@ def test_the_same_over_ipv6(lab: Rack) -> None:
 
 
 @pytest.mark.parametrize("mtu", [9000, PACKET_MAX - 14])
+@pytest.mark.long(unless=["9202"])
 def test_jumbo_frames_pass_once_the_fabric_takes_them(lab: Rack, mtu: int) -> None:
     nat = ("nat", "nat", dict(NAT.nfs[0].params))
     chain = chain_of(("monitor", "monitor", {}), ("ids", "ids", {}), nat, name="jumbo")

@@ -123,6 +123,7 @@ def hits_of(frames: Sequence[bytes]) -> dict[str, int]:
 
 
 @pytest.mark.parametrize("root", [HYBRID, SEQUENTIAL], ids=["hybrid", "sequential"])
+@pytest.mark.long(unless=["hybrid"])
 def test_a_foreign_firewall_makes_what_its_twin_makes(lab: Rack, root: Node) -> None:
     run = Run(CHAIN, root, timeout_us=PATIENT_US)
     lab.install([run])

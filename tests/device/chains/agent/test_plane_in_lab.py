@@ -54,6 +54,7 @@ ALL_AT_ONCE = Parallel((Nf(0, ONE), Nf(1, TWO), Nf(2, THREE)), (Copy.SHARED, Cop
     [(WIDE, ALL_AT_ONCE), (NORTH_SOUTH, in_sequence(NORTH_SOUTH, TWO))],
     ids=["three at once", "in sequence"],
 )
+@pytest.mark.long(unless=["three at once"])
 def test_what_comes_out_is_what_the_sequential_chain_makes(lab: Rack, chain: Chain, root: Node) -> None:
     lab.install([Run(chain, root, timeout_us=PATIENT_US)])
     frames = frames_of(1500, seed=1)

@@ -51,6 +51,7 @@ OVER_SERVERS = Series((Nf(0, ONE), Nf(1, TWO), Nf(2, THREE)))
 @pytest.mark.parametrize(
     ("chain", "root"), [(CHAIN, in_sequence(CHAIN, ONE)), (CHAIN, OVER_SERVERS)], ids=["one server", "three"]
 )
+@pytest.mark.long(unless=["three"])
 def test_a_connection_passes_translation_and_firewall_both_ways(lab: Rack, chain: Chain, root: Node) -> None:
     lab.install([Run(chain, root, has_replies=True)])
     client, server = transfer(lab, "dc-generator", "dc-sink", SINK)

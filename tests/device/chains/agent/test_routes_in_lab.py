@@ -99,6 +99,7 @@ def active_epoch(lab: Rack, path: int) -> int:
 
 
 @pytest.mark.parametrize("is_remembered", [True, False], ids=["connections stay", "buckets move whole"])
+@pytest.mark.long(unless=["connections stay"])
 def test_buckets_move_under_load_without_a_lost_or_reordered_packet(lab: Rack, is_remembered: bool) -> None:
     path = 7 + is_remembered
     ends = bytes((10, 9, 0, 10)), bytes((10, 9, 0, 20))

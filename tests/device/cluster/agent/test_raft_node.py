@@ -3,11 +3,14 @@
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from apps.cluster.agent.raft.client import MapClient
 from tests.device.cluster.agent.raft_bed import KEY, RaftBed, torment
 from tests.support.waiting import PATIENCE_S
 
 
+@pytest.mark.long
 async def test_histories_are_linearizable_under_kills_and_cuts(tmp_path: Path) -> None:
     histories, _ = await torment(tmp_path, seed=1, seconds=5)
     assert histories.wrong_keys() == []

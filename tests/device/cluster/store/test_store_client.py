@@ -134,6 +134,7 @@ def record(connection, histories, seed):
             history.append(Operation(began_s, time.monotonic(), saw=known[key].value))
 
 
+@pytest.mark.long(unless=["raft"])
 def test_histories_stay_linearizable_and_watches_catch_up_under_kills_and_cuts(cluster, store):
     histories, watched = Histories(), {}
     histories.by_key.update({"h/x": [], "h/y": []})

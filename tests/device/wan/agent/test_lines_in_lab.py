@@ -105,6 +105,7 @@ def test_flows_that_begin_together_use_both_links_each_one_and_calls_stay(wan):
 
 
 @pytest.mark.parametrize("source", [HOST, HOST_6])
+@pytest.mark.long(unless=["10.1.1.10"])
 def test_the_proxy_keeps_short_transfers_on_the_best_link_and_bonds_long_ones(wan, source):
     bonded(wan)
 

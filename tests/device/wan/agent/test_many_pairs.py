@@ -23,6 +23,7 @@ PAIRS = ManyPairs(200, interval_ms=200, multiplier=10)
 
 
 @in_namespace
+@pytest.mark.long
 def test_two_hundred_branches_are_heard_and_one_that_fails_moves_alone() -> None:
     async def live() -> None:
         context, count = Context(), 2 * PAIRS.count

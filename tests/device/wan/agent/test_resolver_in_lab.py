@@ -172,6 +172,7 @@ def test_a_filtered_network_gets_no_blocked_name_no_ech_key_and_no_other_resolve
         )
 
 
+@pytest.mark.long
 def test_a_new_version_loses_no_query_and_outlasts_the_agent(wan, tmp_path):
     filtered(wan)
     (queries := tmp_path / "queries").write_text("news.test A\nx.ads.test A\n")

@@ -181,6 +181,7 @@ def test_what_is_carried_goes_on_when_the_proxy_is_switched_off(
     assert_nothing_is_left(proxied)
 
 
+@pytest.mark.long
 def test_the_rules_are_repaired_while_the_last_connections_drain(proxied, threads):
     answer, pid = held(proxied, threads), proxy_pid(proxied, "gw-a")
     switch(proxied)
@@ -267,6 +268,7 @@ def test_nothing_is_taken_while_the_other_gateway_does_not_answer(proxied: Branc
 
 
 @pytest.mark.parametrize("victim", ["gw-a", "gw-b"])
+@pytest.mark.long(unless=["a"])
 def test_death_resets_what_was_carried_and_holds_up_nobody_else(
     proxied: Branch, threads: ThreadPoolExecutor, victim: str
 ) -> None:
@@ -278,6 +280,7 @@ def test_death_resets_what_was_carried_and_holds_up_nobody_else(
     wait_until(lambda: {"fiber", "dsl"} <= links_used(proxied), "all links are used again")
 
 
+@pytest.mark.long
 def test_the_proxy_drains_when_its_agent_is_killed_and_ends_with_the_role(proxied, threads):
     answer, old = held(proxied, threads), proxy_pid(proxied, "gw-a")
     proxied.lab.agent_kill("gw-a")

@@ -86,6 +86,7 @@ def test_a_cpu_without_x86_64_v2_gets_an_older_numpy_also_as_a_dependency(folder
     assert imports(folder, "frob, numba")
 
 
+@pytest.mark.long
 def test_a_rebuild_that_would_lose_a_library_changes_nothing(folder):
     add_own_package(folder / "venv/lib" / OUR_PYTHON / "site-packages", "extra", "extra/data")
     (folder / "venv/lib" / OUR_PYTHON / "site-packages/extra/__init__.py").write_text("damaged(")
@@ -95,6 +96,7 @@ def test_a_rebuild_that_would_lose_a_library_changes_nothing(folder):
     assert not (folder / environment.STAGED).exists()
 
 
+@pytest.mark.long
 def test_python3_venv_is_installed_again_for_an_interpreter_that_is_gone(folder, tmp_path, monkeypatch):
     """A stand-in for apt-get makes ``ensurepip`` importable, as Debian's package does."""
     for link in folder.glob("venv/bin/python*"):

@@ -66,6 +66,11 @@ CASES = {
     "cluster.route_protections": ("control", "extra_ms", 30, 40),
     "slices.slices": ("meters", "title", "A", "B"),
 }
+# Every app, and sections with secrets, with dependent objects, and with an editor of their own.
+TYPICAL = {
+    "devices", "recipients", "wan.networks", "wan.site_pairs", "wan.zone_policies", "chains.chains",
+    "mptcp.subscriptions", "cluster.deployments", "slices.slices",
+}  # fmt: skip
 
 
 def stale_save_loses_nothing(client, section, row, name, ours, theirs):
@@ -136,13 +141,17 @@ def walk(client, before, section, key, name, ours, theirs):
 
 
 @pytest.mark.slow
-def test_each_change_deletion_and_creation_is_reverted(db, tmp_path, subtests):
+@pytest.mark.parametrize("names", [TYPICAL, CASES.keys() - TYPICAL], ids=["typical", "others"])
+@pytest.mark.long(unless=["typical"])
+def test_each_change_deletion_and_creation_is_reverted(db, tmp_path, subtests, names):
     client = session_client("admin", is_superuser=True)
     fill(tmp_path, user := User.objects.get())
     before = config_export()
-    for section in sections_for(user):
-        with subtests.test(section.name), filled.discarded():
-            walk(client, before, section, *CASES[section.name])
+    sections = {section.name: section for section in sections_for(user)}
+    assert sections.keys() == CASES.keys()
+    for name in sorted(names):
+        with subtests.test(name), filled.discarded():
+            walk(client, before, sections[name], *CASES[name])
 
 
 @pytest.mark.slow

@@ -50,6 +50,7 @@ def test_an_uplink_reaches_every_headquarters_and_is_removed_and_restored(admin)
 
 
 @pytest.mark.parametrize("new", ["eth0 eth1 eth2 eth3", "lan1 lan0 wan2 wan1", "wan1 lan1 lan0 wan2"])
+@pytest.mark.long(unless=["wan1 lan1 lan0 wan2"])
 def test_a_replacement_maps_every_port(admin, new):
     add(admin, "networks", **GUESTS | {"interface": "lan1", "vlan": None})
     for name in ("lan0", "eth2"):

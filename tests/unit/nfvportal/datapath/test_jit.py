@@ -83,6 +83,7 @@ def run(root, code, **variables):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_cache_serves_every_copy_of_the_same_sources_and_no_other(tmp_path):
     first, shared = install(tmp_path / "first"), tmp_path / "cache"
     assert run(first, CALLS, NFV_CACHE_DIR=shared) == ["14 False False", "14 False"]

@@ -63,6 +63,7 @@ def _addresses(client: Client) -> Iterator[str]:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_lists_open_with_search_order_and_every_filter(client: Client) -> None:
     addresses = list(_addresses(client))
     assert len(addresses) > 60

@@ -191,6 +191,7 @@ class Operators:
 @pytest.mark.slow
 @pytest.mark.django_db
 @pytest.mark.parametrize("seed", range(examples(9)))
+@pytest.mark.long(unless=["0"])
 def test_the_periodic_comparison_never_finds_anything(seed: int) -> None:
     rng = Random(seed)
     operators = Operators(rng)

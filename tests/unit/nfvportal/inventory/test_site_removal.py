@@ -156,6 +156,7 @@ def test_a_branch_goes_with_everything_that_belongs_to_it(busy, admin):
     assert entries.filter(action="inventory.device_delete").count() == 7
 
 
+@pytest.mark.long
 def test_apps_may_be_enabled_in_any_order(busy, admin, monkeypatch):
     monkeypatch.setattr(registry(), "site_removal", registry().site_removal[::-1])
     remove(admin, "b1")

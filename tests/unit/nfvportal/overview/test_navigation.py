@@ -153,6 +153,7 @@ def test_the_search_offers_only_what_the_user_may_do() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("is_restricted", [False, True])
 @pytest.mark.parametrize("role", ["viewer", "operator", "admin"])
+@pytest.mark.long(unless=["operator"])
 def test_every_entry_and_task_opens_for_those_who_are_offered_it(role: str, is_restricted: bool) -> None:
     site = sites_make(1)[0]
     client = session_client(role, name="one", is_superuser=role == "admin" and not is_restricted)

@@ -242,6 +242,7 @@ def cost_of(client: Client, path: str) -> tuple[int, int]:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_two_thousand_sites_take_as_many_queries_as_thirty() -> None:
     client = session_client("operator")
     sites = sites_make(30)

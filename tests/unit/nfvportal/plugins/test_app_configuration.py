@@ -144,6 +144,7 @@ def test_an_apply_allocates_the_values_that_its_diff_showed(app):
 
 @pytest.mark.django_db(transaction=True)
 @pytest.mark.parametrize("app", DEFAULT_APPS)
+@pytest.mark.long(unless=["wan"])
 def test_each_app_alone_accepts_its_example(app):
     catalogue_seed()
     result = subprocess.run(

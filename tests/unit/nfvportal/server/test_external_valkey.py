@@ -80,6 +80,7 @@ def url_of(server, host="127.0.0.1", options="?ssl_ca_certs={ca}", password=PASS
         ({"host": "localhost"}, "Hostname mismatch"),
     ],
 )
+@pytest.mark.long(unless=["given2"])
 def test_every_client_verifies_the_server(server, given, expected):
     env = {**os.environ, "VALKEY_URL": url_of(server, **given)}
     results = json.loads(subprocess.check_output([sys.executable, "-c", CLIENTS], env=env))

@@ -111,6 +111,7 @@ def test_the_database_holds_no_key(start):
     ],
     ids=["prepare", "web", "worker"],
 )
+@pytest.mark.long(unless=["web"])
 def test_each_process_stops_with_the_cause(no_celery_worker, start, tmp_path, arguments, code):
     database = connection.settings_dict
     url = f"postgresql://nfvportal@/{database['NAME']}?host={database['HOST']}"

@@ -108,6 +108,7 @@ def check_kernel_path(box, machine):
 
 @pytest.mark.parametrize("is_steered", [True, False])
 @with_tool("nft")
+@pytest.mark.long(unless=["True"])
 def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path, is_steered):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy = partial(box.deploy, offloads_flows=is_steered)

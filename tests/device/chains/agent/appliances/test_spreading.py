@@ -59,6 +59,7 @@ def carried_bytes(machine):
 @needs_bpf
 @pytest.mark.parametrize("is_steered", [True, False])
 @with_tool("nft")
+@pytest.mark.long(unless=["True"])
 def test_connections_stay_with_their_instance_until_it_fails(tmp_path, is_steered):
     with running_box(tmp_path, is_router=False) as box, ExitStack() as resources:
         machines = one, two, three = [Machine(name) for name in ("one", "two", "three")]

@@ -32,6 +32,7 @@ def passes(sender, receiver):
 
 @with_tool("nft")
 @pytest.mark.parametrize("offloads_flows", [False, pytest.param(True, marks=needs_bpf)])
+@pytest.mark.long(unless=["True"])
 def test_a_block_ends_a_translated_stream_in_both_directions(tmp_path, offloads_flows):
     async def block():
         context = Context()

@@ -70,6 +70,7 @@ CHAINS = {
 
 @pytest.mark.parametrize("fabric_mtu", CHAINS)
 @in_namespace
+@pytest.mark.long(unless=["1600"])
 def test_offloaded_frames_equal_the_sequential_chain(tmp_path, fabric_mtu):
     with running_box(tmp_path, is_router=False) as box:
         set_fabric_mtu(fabric_mtu)
@@ -139,6 +140,7 @@ def test_flows_equal_the_sequential_chain_into_and_out_of_the_kernel(tmp_path):
 @needs_bpf
 @pytest.mark.parametrize("has_tcx", [True, False])
 @in_namespace
+@pytest.mark.long(unless=["True"])
 def test_offloaded_flows_fail_closed(tmp_path, has_tcx):
     def offloaded_wire():
         box.deploy(chain := chain_of(FIREWALL))
@@ -179,6 +181,7 @@ def wait_blocked(wire, when):
 @needs_bpf
 @pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
 @in_namespace
+@pytest.mark.long(unless=["routed"])
 def test_real_transfers_are_offloaded(tmp_path, is_router):
     with running_box(tmp_path, is_router=is_router) as box:
         box.deploy(chain_of(FIREWALL, NAT))

@@ -55,6 +55,7 @@ def test_rings_are_replaced_when_the_mtu_outgrows_their_slots(tmp_path):
 
 @pytest.mark.parametrize(("is_router", "mtu"), [(False, 9000), (True, 9000), (True, 1800)])
 @in_namespace
+@pytest.mark.long(unless=["1800"])
 def test_hosts_with_jumbo_frames_learn_the_mtu_of_the_fabric(tmp_path, is_router, mtu):
     with running_box(tmp_path, is_router=is_router) as box:
         set_fabric_mtu(1600)

@@ -61,6 +61,7 @@ def counts(box, column):
 
 @pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
 @in_namespace
+@pytest.mark.long(unless=["routed"])
 def test_reject_reaches_senders_on_both_sides_of_a_nat_and_a_balancer(tmp_path, is_router):
     with running_box(tmp_path, is_router=is_router) as box:
         box.deploy(chain_of(NAT, BALANCER, firewall("firewall", "reject", DENIED_PORT), MONITOR))

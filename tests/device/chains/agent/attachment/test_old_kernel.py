@@ -59,6 +59,7 @@ def wait_offloaded(box: Box) -> None:
 
 @pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
 @in_namespace
+@pytest.mark.long(unless=["routed"])
 def test_flows_and_udp_are_offloaded_and_nothing_is_left(tmp_path: Path, is_router: bool) -> None:
     refuse_new_features()
     side = "nfvc-ingress" if is_router else "lan0"

@@ -36,6 +36,7 @@ BLOCK = Parallel((Nf(0, ONE), Nf(1, ONE)), (Copy.SHARED, Copy.SHARED), ONE)
     ],
 )
 @in_namespace
+@pytest.mark.long(unless=["in parallel"])
 def test_signatures_anywhere_in_long_frames(tmp_path, nfs, root):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(chain := chain_of(*nfs), root=root)

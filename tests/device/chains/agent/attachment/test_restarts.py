@@ -6,6 +6,8 @@ import socket
 import subprocess
 from contextlib import ExitStack
 
+import pytest
+
 from apps.chains.engine.chain import Chain
 from apps.chains.engine.hybrid import Copy, Nf, Parallel
 from apps.chains.engine.packets.capture_file import write_pcap
@@ -126,6 +128,7 @@ def test_a_restart_or_crash_does_not_open_the_bypass_but_a_stop_or_a_hung_forwar
 
 
 @in_namespace
+@pytest.mark.long
 def test_nothing_is_orphaned_after_a_crash(tmp_path, monkeypatch):
     def crash():
         box.deploy(Chain("edge", (nf("firewall", rules=RULES),), 1000))

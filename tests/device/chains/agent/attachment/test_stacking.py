@@ -192,6 +192,7 @@ def test_a_traced_chain_gets_long_frames_from_the_slow_path(tmp_path):
 
 
 @in_namespace
+@pytest.mark.long
 def test_epoch_changes_of_either_chain_lose_and_reorder_nothing(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         stack = Stack(box, (FIREWALL,), (GUARD, MARKING))

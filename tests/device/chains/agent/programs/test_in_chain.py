@@ -49,6 +49,7 @@ def test_new_rules_apply_in_place_and_bad_ones_change_nothing(tmp_path: Path) ->
 
 @pytest.mark.parametrize("restarts_agent", [False, True])
 @with_tool("ip")
+@pytest.mark.long(unless=["True"])
 def test_a_program_that_broke_is_reported_and_can_be_removed(
     tmp_path: Path, folder: Path, restarts_agent: bool
 ) -> None:

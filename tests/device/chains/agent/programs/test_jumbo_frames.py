@@ -46,6 +46,7 @@ def check_datagrams(box, size_bytes, port):
 @needs_bpf
 @pytest.mark.parametrize("chain", [CHAIN, MPTCP_AWARE], ids=["steered", "user space"])
 @with_tool("suricata")
+@pytest.mark.long(unless=["steered"])
 def test_jumbo_frames_are_inspected_and_pass(tmp_path, chain):
     with running_box(tmp_path, is_router=False) as box:
         for host, name in ((box.client, "lan0"), (box.server, "wan0")):

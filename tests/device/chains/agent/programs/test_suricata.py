@@ -107,6 +107,7 @@ def test_an_ids_that_hangs_is_restarted() -> None:
 
 @pytest.mark.parametrize("slug", ["suricata_ids", "suricata_inline_ids"])
 @with_tool("suricata")
+@pytest.mark.long(unless=["suricata_inline_ids"])
 def test_an_ids_goes_on_after_a_drop_rule_and_counts_what_it_cannot_inspect(slug: str) -> None:
     bed = Bed(slug, {"rules": rule("FIRST", 1, proto="tcp") + rule("SECOND", 2, proto="tcp")})
     attack = Connection(1)

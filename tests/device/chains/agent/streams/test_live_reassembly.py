@@ -49,6 +49,7 @@ def replay(box, frames):
 
 @pytest.mark.parametrize("engine", ENGINES)
 @in_namespace
+@pytest.mark.long(unless=["suricata"])
 def test_each_capture_gives_one_alert(tmp_path, engine):
     with running_box(tmp_path, is_router=False) as box:
         for mode in ("ids", "ips"):
