@@ -60,10 +60,23 @@ def test_only_the_peers_own_probes_of_this_link_are_taken() -> None:
     second.close()
 
 
+def kernel_stamps_arrivals() -> bool:
+    """The first socket that asks enables this only later. Until then, a datagram gets the time of its reading."""
+    with socket_of(HERE, "udp", "127.0.0.1") as own:
+        own.setblocking(False)
+        own.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+        arrivals = Arrivals(own)
+        own.sendto(b"", own.getsockname())
+        time.sleep(0.02)
+        read_s = time.monotonic()
+        return any(at_s < read_s - 0.01 for at_s, _, _ in arrivals.drain())
+
+
 @in_namespace
 def test_a_waiting_probe_keeps_the_time_at_which_it_arrived() -> None:
     add_peer()
     receiving = ProbeSocket(link(1, "192.0.2"), PORT)
+    wait_until(kernel_stamps_arrivals, "the kernel notes when datagrams arrive")
     send("192.0.2.2", PORT, "early", "192.0.2.1")
     sent_by_s = time.monotonic()
     wait_until(lambda: time.monotonic() > sent_by_s + 0.2, "the reader is late")
