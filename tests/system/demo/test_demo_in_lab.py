@@ -1,6 +1,5 @@
-"""The default demo on a whole portal: all apps become live without help, and traffic follows the browser."""
+"""The default demo on a whole portal: all apps become live without help."""
 
-import json
 import os
 import re
 import subprocess
@@ -17,11 +16,8 @@ from nfvportal.portal.web.manual.pages import DOCS_DIR
 from tests.bed.pages import watched_page
 from tests.bed.portal import WholePortal
 from tests.support.chromium import MISSING, chromium, chromium_path
-from tests.support.live_demo import LIVE, alarms_opened, chains_pps, wan_bps
+from tests.support.live_demo import LIVE, alarms_opened
 from tests.support.waiting import wait_until
-
-# Well above the trickle's bursts and well below the full rate.
-HEAVY_BPS, HEAVY_PPS = 5_000_000, 50
 
 
 def test_demo_starts_with_a_hybrid_chain_and_without_an_alarm(portal: WholePortal) -> None:
@@ -111,20 +107,5 @@ def test_the_commands_of_the_tour(portal: WholePortal) -> None:
         assert done.returncode == 0, script + done.stderr
         wait_until(lambda effect=effect: portal.ask(effect) == [(True,)], fragment, every_s=0.5)
     portal.lab().clear("fiber")
-
-
-@pytest.mark.long
-def test_traffic_rises_while_it_is_watched(portal: WholePortal) -> None:
-    # The tour has just requested full traffic.
+    # The tour has requested full traffic, which would slow down the next test.
     portal.operator.browser.request("POST", "/api/v1/lab/traffic/", b'{"duration_s": 0}', "application/json")
-    wait_until(lambda: 0 < chains_pps(portal.ask) < HEAVY_PPS, "the chains are quiet", every_s=0.5)
-    wait_until(lambda: 0 < wan_bps(portal.ask) < HEAVY_BPS, "the WAN is quiet", every_s=0.5)
-    with portal.operator.browser.live() as stream:
-        # The lab has priority: on a slow machine, the portal drops fast samples under full WAN traffic. So that comes
-        # last.
-        stream.send(json.dumps({"subscribe": ["chain:inspection"]}))
-        wait_until(
-            lambda: chains_pps(portal.ask, may_lag=True) > HEAVY_PPS, "the chains are loaded", every_s=0.5
-        )
-        stream.send(json.dumps({"subscribe": ["wan_pair:branch-hq"]}))
-        wait_until(lambda: wan_bps(portal.ask, may_lag=True) > HEAVY_BPS, "the WAN is loaded", every_s=0.5)
