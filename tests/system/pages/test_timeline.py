@@ -22,6 +22,7 @@ def length_s(page):
     return int(query["until"][0]) - int(query["since"][0])
 
 
+@pytest.mark.long
 def test_yesterday_and_a_drag_select_a_range_that_the_address_keeps(admin_page, watched, portal):
     portal.ask(YESTERDAY)
     admin_page.emulate_media(reduced_motion="reduce")

@@ -100,6 +100,7 @@ def test_an_earlier_stage_is_still_watched(company, operator):
     assert len(outdated()) == 1
 
 
+@pytest.mark.long
 def test_an_agent_that_keeps_restarting_stops_it(company, operator):
     job_id = operator.start_job(URL)
     (updated,) = company.agents.keys() - outdated()

@@ -75,6 +75,7 @@ def test_a_mail_that_the_server_rejects_is_sent_again(company, mailbox):
         assert (len(mailbox.mails), mailbox.refusals) == (1, [])
 
 
+@pytest.mark.long
 def test_maintenance_keeps_a_site_quiet_until_its_window_ends(company, operator, mailbox):
     window = {"starts_at": company.moment(), "ends_at": company.moment(300)}
     operator.call("notifications/maintenance-windows", reason="new router", site="b1", **window)

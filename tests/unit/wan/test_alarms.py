@@ -31,6 +31,7 @@ def test_link_that_fails_is_told_at_once_and_cleared_when_it_is_back(pair: SiteP
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_link_that_flaps_is_one_alarm_with_a_count(pair: SitePair, monkeypatch: pytest.MonkeyPatch) -> None:
     _say("up")
     begin = timezone.now()

@@ -26,7 +26,7 @@ def lab() -> Iterator[Rack]:
 
 
 @pytest.mark.parametrize("name", CASES)
-@pytest.mark.long(unless=["vpn", "gi"])
+@pytest.mark.long(unless=["vpn"])
 def test_hybrid_and_sequential_give_equal_bytes_and_states(lab: Rack, name: str) -> None:
     if name not in cases_here():
         pytest.skip(f"{CASES[name].tool} is not installed")
