@@ -10,10 +10,9 @@ from django.db.models import QuerySet
 from django.forms.models import BaseInlineFormSet
 from django.http import HttpRequest
 
-from apps.wan.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
-from apps.wan.selectors.kernel_warnings import enabling_warnings, pair_needs
-from apps.wan.services.internet import internet_clean
-from apps.wan.services.pairs import (
+from apps.wan.internet.portal.services import internet_clean
+from apps.wan.pairs.portal.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.services import (
     EDITABLE,
     Subnet,
     avoids_check,
@@ -21,7 +20,8 @@ from apps.wan.services.pairs import (
     pair_delete,
     pair_save,
 )
-from apps.wan.services.subnets import subnets_check, with_automatic
+from apps.wan.pairs.portal.subnets import subnets_check, with_automatic
+from apps.wan.shared.portal.kernel_warnings import enabling_warnings, pair_needs
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
 from nfvportal.portal.inventory.kernel_needs import KernelWarningForm

@@ -7,7 +7,7 @@ newer snapshot, ends in the same state. An event holds any of the keys of ``WanC
 
 from typing import Any, Literal, NotRequired, TypedDict, get_args
 
-from apps.wan.engine.pair_verdict import PairStateName
+from apps.wan.pairs.engine.pair_verdict import PairStateName
 
 LinkStateName = Literal["unknown", "up", "pausing", "lossy", "down", "hold_down"]
 LINK_STATES: tuple[LinkStateName, ...] = get_args(LinkStateName)

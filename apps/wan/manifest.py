@@ -28,6 +28,25 @@ from nfvportal.plugins import (
     UserRole,
 )
 
+# Each folder, with what of it runs on devices.
+FEATURES = {
+    "shared": ["engine", "agent"],
+    "uplinks": ["engine"],
+    "qos": ["engine", "agent"],
+    "internet": ["engine", "agent"],
+    "zones": ["engine", "agent"],
+    "reservations": ["engine", "agent"],
+    "bonding": ["engine", "agent"],
+    "routing": ["engine", "agent"],
+    "lan": ["engine", "agent"],
+    "firewall": ["agent"],
+    "forwards": ["agent"],
+    "standby": ["agent"],
+    "pairs": ["engine", "agent"],
+    "diagnostics": ["engine", "agent"],
+    "history": ["engine", "agent"],
+    "gateway": ["agent"],
+}
 PAIR_PAGE = "/wan/pairs/{pair}/"
 
 
@@ -42,7 +61,7 @@ MANIFEST = AppManifest(
     title="WAN",
     django_app="apps.wan",
     pages="apps.wan.urls",
-    api="apps.wan.api.urls",
+    api="apps.wan.api",
     navigation=[
         NavItem(
             "WAN",
@@ -59,56 +78,56 @@ MANIFEST = AppManifest(
     first_steps=[NavItem("Add a site", "/wan/sites/add/")],
     shortcuts={"1…9": "focus that link"},
     topics={
-        "wan": Topic("apps.wan.selectors.summaries:wan_snapshot", by_site=True),
-        "wan_list": Topic("apps.wan.selectors.summaries:list_snapshot", by_site=True),
-        "wan_pair": Topic("apps.wan.services.leases:leased_snapshot", has_key=True, by_site=True),
+        "wan": Topic("apps.wan.pairs.portal.summaries:wan_snapshot", by_site=True),
+        "wan_list": Topic("apps.wan.pairs.portal.summaries:list_snapshot", by_site=True),
+        "wan_pair": Topic("apps.wan.history.portal.leases:leased_snapshot", has_key=True, by_site=True),
     },
     api_enums={"WanLinkStateEnum": "apps.wan.events.LINK_STATES"},
     csv_tables={
         "site-pairs": CsvTable(
-            "apps.wan.api.serializers:SitePairSerializer",
-            "apps.wan.specs.gateway:described_pairs",
-            save="apps.wan.services.pairs:pair_fields_save",
+            "apps.wan.pairs.portal.serializers:SitePairSerializer",
+            "apps.wan.gateway.portal.specs:described_pairs",
+            save="apps.wan.pairs.portal.services:pair_fields_save",
         )
     },
     tile="apps.wan.overview:tile",
     map_links="apps.wan.overview:map_links",
-    site_faults="apps.wan.selectors.link_summaries:site_faults",
+    site_faults="apps.wan.pairs.portal.link_summaries:site_faults",
     explain_roles=["wan.gateway"],
-    explain_steps="apps.wan.explain:steps",
+    explain_steps="apps.wan.diagnostics.portal.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
     site_parts=SITE_PARTS,
-    explain_name="apps.wan.explain_names:resolution",
-    resolver_addresses="apps.wan.selectors.ownership:resolver_addresses",
-    list_uses="apps.wan.selectors.ownership:list_uses",
-    site_drops="apps.wan.selectors.firewall:site_drops",
-    host_names="apps.wan.selectors.firewall:host_names",
-    records_hosts="apps.wan.selectors.firewall:records_hosts",
-    site_history="apps.wan.selectors.timeline:site_history",
-    site_removal=["apps.wan.services.site_removal:removal_steps"],
+    explain_name="apps.wan.diagnostics.portal.explain_names:resolution",
+    resolver_addresses="apps.wan.shared.portal.ownership:resolver_addresses",
+    list_uses="apps.wan.shared.portal.ownership:list_uses",
+    site_drops="apps.wan.zones.portal.selectors:site_drops",
+    host_names="apps.wan.zones.portal.selectors:host_names",
+    records_hosts="apps.wan.zones.portal.selectors:records_hosts",
+    site_history="apps.wan.history.portal.timeline:site_history",
+    site_removal=["apps.wan.gateway.portal.site_removal:removal_steps"],
     search={
-        "Hosts": "apps.wan.selectors.search:search_hosts",
-        "Networks": "apps.wan.selectors.search:search_networks",
-        "Public addresses": "apps.wan.selectors.search:search_public_addresses",
-        "DHCP reservations": "apps.wan.selectors.search:search_reservations",
-        "Port forwards": "apps.wan.selectors.search:search_forwards",
+        "Hosts": "apps.wan.gateway.portal.search:search_hosts",
+        "Networks": "apps.wan.gateway.portal.search:search_networks",
+        "Public addresses": "apps.wan.gateway.portal.search:search_public_addresses",
+        "DHCP reservations": "apps.wan.gateway.portal.search:search_reservations",
+        "Port forwards": "apps.wan.gateway.portal.search:search_forwards",
         "Site pairs": "apps.wan.overview:search_pairs",
         "WAN links": "apps.wan.overview:search_links",
         "Virtual subnets": "apps.wan.overview:search_subnets",
     },
     roles={
         "wan.gateway": AgentRole(
-            "apps.wan.agent.gateway:Gateway",
-            spec="apps.wan.specs.gateway:gateway_spec",
-            summary="apps.wan.specs.gateway:gateway_words",
-            revoke="apps.wan.services.tunnels:gateway_revoke",
-            bulk_spec="apps.wan.specs.gateway:gateway_specs",
+            "apps.wan.gateway.agent.role:Gateway",
+            spec="apps.wan.gateway.portal.specs:gateway_spec",
+            summary="apps.wan.gateway.portal.specs:gateway_words",
+            revoke="apps.wan.pairs.portal.tunnels:gateway_revoke",
+            bulk_spec="apps.wan.gateway.portal.specs:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
             samples_owner=GATEWAY_SAMPLES,
-            bulk_samples="apps.wan.services.telemetry:gateway_batches_ingest",
+            bulk_samples="apps.wan.history.portal.telemetry:gateway_batches_ingest",
             state_lists=["pairs", "tunnels"],
             rolls_back=True,
-            shared_addresses="apps.wan.selectors.shared_addresses:shared_addresses",
+            shared_addresses="apps.wan.standby.portal.shared_addresses:shared_addresses",
             programs={
                 "wg": "wireguard-tools",
                 "wireguard-go": "wireguard-go",
@@ -127,9 +146,9 @@ MANIFEST = AppManifest(
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
         "wan.host": AgentRole(
-            "apps.wan.agent.host:Host",
-            spec="apps.wan.specs.hosts:host_spec",
-            summary="apps.wan.specs.hosts:host_words",
+            "apps.wan.bonding.agent.host:Host",
+            spec="apps.wan.bonding.portal.host_specs:host_spec",
+            summary="apps.wan.bonding.portal.host_specs:host_words",
             samples_task="wan.ingest_host_samples",
             samples_owner={},
             description="Configures an address and an MPTCP endpoint per virtual subnet, and reports subflows.",
@@ -137,8 +156,8 @@ MANIFEST = AppManifest(
         ),
         "lab.traffic": AgentRole(
             "nfvportal.lab.traffic.role:Traffic",
-            spec="apps.wan.specs.hosts:traffic_spec",
-            summary="apps.wan.specs.hosts:traffic_words",
+            spec="apps.wan.bonding.portal.host_specs:traffic_spec",
+            summary="apps.wan.bonding.portal.host_specs:traffic_words",
             samples_task="wan.ingest_traffic_samples",
             samples_owner={},
             has_mergeable_samples=True,
@@ -147,18 +166,17 @@ MANIFEST = AppManifest(
         ),
     },
     agent_modules=[
-        "apps.wan.agent",
         "apps.wan.declarations",
-        "apps.wan.engine",
         "apps.wan.formats",
+        *(f"apps.wan.{feature}.{part}" for feature, parts in FEATURES.items() for part in parts),
     ],
     kernel_needs=KERNEL_NEEDS,
-    port_uses="apps.wan.selectors.ownership:port_uses",
-    network_prefixes="apps.wan.selectors.ownership:network_prefixes",
-    home_prefixes="apps.wan.selectors.ownership:home_prefixes",
-    denied_sources="apps.wan.selectors.ownership:denied_sources",
-    routed_networks="apps.wan.selectors.ownership:routed_networks",
-    site_networks="apps.wan.selectors.ownership:site_networks",
+    port_uses="apps.wan.shared.portal.ownership:port_uses",
+    network_prefixes="apps.wan.shared.portal.ownership:network_prefixes",
+    home_prefixes="apps.wan.shared.portal.ownership:home_prefixes",
+    denied_sources="apps.wan.shared.portal.ownership:denied_sources",
+    routed_networks="apps.wan.shared.portal.ownership:routed_networks",
+    site_networks="apps.wan.shared.portal.ownership:site_networks",
     events=EVENTS,
     queries=QUERIES | RESERVATION_QUERIES,
     actions=ACTIONS | RESERVATION_ACTIONS,
@@ -336,7 +354,7 @@ MANIFEST = AppManifest(
             "no address. The message names what is missing.",
         ),
     },
-    metrics=["apps.wan.selectors.summaries:wan_metrics"],
+    metrics=["apps.wan.pairs.portal.summaries:wan_metrics"],
     reactions={
         "wan.link_failed": ["wan.record_failover"],
         "wan.link_restored": ["wan.record_restore"],
@@ -354,17 +372,17 @@ MANIFEST = AppManifest(
     bulk_reactions={
         **dict.fromkeys(
             ["wan.record_failover", "wan.record_restore", "wan.record_reachability", "wan.reconcile_state"],
-            "apps.wan.services.reactions:gateway_events_record",
+            "apps.wan.gateway.portal.reactions:gateway_events_record",
         ),
-        "wan.refresh_agents": "apps.wan.services.reactions:agents_announce",
+        "wan.refresh_agents": "apps.wan.gateway.portal.reactions:agents_announce",
     },
     bulk_owners={
-        "apps.wan.selectors.ownership:own_links": "apps.wan.selectors.ownership:links_confirm",
-        "apps.wan.selectors.ownership:own_pairs": "apps.wan.selectors.ownership:pairs_confirm",
+        "apps.wan.shared.portal.ownership:own_links": "apps.wan.shared.portal.ownership:links_confirm",
+        "apps.wan.shared.portal.ownership:own_pairs": "apps.wan.shared.portal.ownership:pairs_confirm",
     },
     jobs={
         "wan.import_branches": JobKind(
-            "apps.wan.services.branch_import:run", "Branch import", minimum=UserRole.ADMIN
+            "apps.wan.pairs.portal.branch_import:run", "Branch import", minimum=UserRole.ADMIN
         )
     },
     schedule=[
@@ -445,19 +463,19 @@ MANIFEST = AppManifest(
         ],
     },
     config_sections={
-        "wan.networks": "apps.wan.config.lan:Networks",
-        "wan.site_pairs": "apps.wan.config.pairs:SitePairs",
-        "wan.standby_gateways": "apps.wan.config.pairs:StandbyGateways",
-        "wan.gateway_routing": "apps.wan.config.routing:RoutingSettings",
-        "wan.bgp_neighbours": "apps.wan.config.routing:BgpNeighbours",
-        "wan.dhcp_reservations": "apps.wan.config.lan:DhcpReservations",
-        "wan.port_forwards": "apps.wan.config.lan:PortForwards",
-        "wan.zone_policies": "apps.wan.config.lan:ZonePolicies",
-        "wan.lan_settings": "apps.wan.config.lan:Settings",
+        "wan.networks": "apps.wan.lan.portal.config:Networks",
+        "wan.site_pairs": "apps.wan.pairs.portal.config:SitePairs",
+        "wan.standby_gateways": "apps.wan.pairs.portal.config:StandbyGateways",
+        "wan.gateway_routing": "apps.wan.routing.portal.config:RoutingSettings",
+        "wan.bgp_neighbours": "apps.wan.routing.portal.config:BgpNeighbours",
+        "wan.dhcp_reservations": "apps.wan.lan.portal.config:DhcpReservations",
+        "wan.port_forwards": "apps.wan.lan.portal.config:PortForwards",
+        "wan.zone_policies": "apps.wan.lan.portal.config:ZonePolicies",
+        "wan.lan_settings": "apps.wan.lan.portal.config:Settings",
     },
     safe_values={
         "wan.defaults_0_13": SafeValues(
-            "wan.site_pairs", "apps.wan.config.safe_values:of_pair", audit_action="wan.pair_update"
+            "wan.site_pairs", "apps.wan.pairs.portal.safe_values:of_pair", audit_action="wan.pair_update"
         )
     },
     config_exempt={
@@ -503,7 +521,7 @@ MANIFEST = AppManifest(
     # Raw samples: kept for days only, and larger than all other tables together.
     # Captures must not outlive their day in a backup.
     backup_excludes=["wan_linksample*", "wan_trafficbin*", "wan_toolrun"],
-    seeds=["apps.wan.services.probe_keys:lost_probe_keys_replace"],
+    seeds=["apps.wan.pairs.portal.probe_keys:lost_probe_keys_replace"],
     demo_seeds=["apps.wan.seeds:seed_demo"],
     demo=Demo("apps.wan.seeds:demo_setup", traffic_roles=["lab.traffic"]),
     settings={

@@ -9,15 +9,15 @@ from django.core.cache import cache
 from django.db.models import Q
 from django.utils import timezone
 
-from apps.wan.engine.pair_verdict import WORKING
-from apps.wan.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
-from apps.wan.selectors import links_of_user, pairs_of
-from apps.wan.selectors.addresses import pair_url
-from apps.wan.selectors.history import total_throughput
-from apps.wan.selectors.link_badges import BADGES
-from apps.wan.selectors.link_summaries import LinkSummary, link_summaries, links_section
-from apps.wan.selectors.pair_lines import rate_text
-from apps.wan.services.leases import site_lease
+from apps.wan.history.portal.leases import site_lease
+from apps.wan.history.portal.series import total_throughput
+from apps.wan.pairs.engine.pair_verdict import WORKING
+from apps.wan.pairs.portal.link_badges import BADGES
+from apps.wan.pairs.portal.link_summaries import LinkSummary, link_summaries, links_section
+from apps.wan.pairs.portal.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.pair_lines import rate_text
+from apps.wan.pairs.portal.selectors import links_of_user, pairs_of
+from apps.wan.shared.portal.host_addresses import pair_url
 from nfvportal.plugins import Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
 from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.inventory.models import Site

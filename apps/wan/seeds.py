@@ -2,12 +2,12 @@
 
 from django.utils import timezone
 
-from apps.wan.models import DIRECT_PROBE_INTERVAL_MS, SitePair
-from apps.wan.models.lan import LanSettings
-from apps.wan.selectors.bonding import BONDING_FIELDS
-from apps.wan.services.lan import lan_save
-from apps.wan.services.pairs import Subnet, pair_save
-from apps.wan.services.samples import partitions_make
+from apps.wan.bonding.portal.selectors import BONDING_FIELDS
+from apps.wan.history.portal.samples import partitions_make
+from apps.wan.lan.portal.models import LanSettings
+from apps.wan.lan.portal.services import lan_save
+from apps.wan.pairs.portal.models import DIRECT_PROBE_INTERVAL_MS, SitePair
+from apps.wan.pairs.portal.services import Subnet, pair_save
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.inventory.seeds import seed_once
 

@@ -8,31 +8,28 @@ from celery import shared_task
 from django.db.models import Expression, Prefetch, Q
 from django.utils import timezone
 
-from apps.wan.engine.pair_verdict import WORKING
-from apps.wan.models import FailoverEvent, LinkState, PeerLoss, Reservation, SitePair, Standby, WanLink
-from apps.wan.selectors import wan_link_list
-from apps.wan.services import (
-    classes,
-    drills,
-    failover_costs,
-    lan_hosts,
-    leases,
-    peer_losses,
-    reactions,
-    repairs,
-    reservations,
-    site_routes,
-    standbys,
-    telemetry,
-    tools,
-)
-from apps.wan.services.announcements import announce_fault, watched_pairs
-from apps.wan.services.minutes import hours_drop, hours_roll_up, minutes_pack, minutes_roll_up
-from apps.wan.services.orphaned_alarms import orphaned_alarms, orphaned_alarms_clear
-from apps.wan.services.samples import (
+from apps.wan.diagnostics.portal import tool_services as tools
+from apps.wan.gateway.portal import reactions, repairs
+from apps.wan.history.portal import leases, telemetry
+from apps.wan.history.portal.minutes import hours_drop, hours_roll_up, minutes_pack, minutes_roll_up
+from apps.wan.history.portal.models import PeerLoss
+from apps.wan.history.portal.samples import (
     partitions_drop,
     partitions_make,
 )
+from apps.wan.lan.portal import host_records as lan_hosts
+from apps.wan.pairs.engine.pair_verdict import WORKING
+from apps.wan.pairs.portal import drills, failover_costs, peer_losses
+from apps.wan.pairs.portal.announcements import announce_fault, watched_pairs
+from apps.wan.pairs.portal.models import FailoverEvent, LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.orphaned_alarms import orphaned_alarms, orphaned_alarms_clear
+from apps.wan.pairs.portal.selectors import wan_link_list
+from apps.wan.qos.portal import services as classes
+from apps.wan.reservations.portal import services as reservations
+from apps.wan.reservations.portal.models import Reservation
+from apps.wan.routing.portal import site_routes
+from apps.wan.standby.portal import services as standbys
+from apps.wan.standby.portal.models import Standby
 from nfvportal.portal.base.work import Work
 from nfvportal.portal.events.bulk_reactions import is_storm
 from nfvportal.portal.events.models import Event

@@ -2,7 +2,13 @@
 
 from django.urls import path
 
-from apps.wan.views import lan, lan_hosts, moved, pairs, report, standby, tools
+from apps.wan.diagnostics.portal import views as tools
+from apps.wan.gateway.portal import form_pages as lan
+from apps.wan.gateway.portal import moved
+from apps.wan.history.portal import report_views as report
+from apps.wan.lan.portal import host_views as lan_hosts
+from apps.wan.pairs.portal import views as pairs
+from apps.wan.standby.portal import views as standby
 
 urlpatterns = [
     path("", pairs.pair_list, name="wan"),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.pairs.engine.pair_verdict import WORKING
 
 
 @pytest.fixture(scope="module")

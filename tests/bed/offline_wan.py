@@ -20,7 +20,7 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from apps.wan.agent.shared import wireguard
+from apps.wan.shared.agent import wireguard
 from nfvportal.datapath.linux.netlink import Netlink
 from tests.bed.lines import Lines
 from tests.bed.network import (
@@ -47,13 +47,13 @@ PORT, VOICE_PORT, BACKUP_PORT = 8000, 5060, 873
 PROVIDERS = {FIBER: "fiber", LTE: "lte", HEADQUARTERS: "hq"}
 # For tests that would otherwise wait out timers that no spec sets.
 SHORT_TIMERS = {
-    "apps.wan.engine.provider_health.HOLD_DOWNS_S": (1.0,),
-    "apps.wan.agent.diagnostics.part.WATCH_EVERY_S": 2.0,
-    "apps.wan.agent.gateway.RECONCILE_EVERY_S": 2.0,
-    "apps.wan.agent.internet.providers.MTU_INTERVAL_S": dict.fromkeys(product((False, True), repeat=2), 2.0),
-    "apps.wan.agent.lan.name_servers.MISS_COUNT": 1,
-    "apps.wan.agent.lan.name_servers.TIMEOUT_S": 1.0,
-    "apps.wan.agent.usage.part.REPORT_EVERY_S": 0.5,
+    "apps.wan.uplinks.engine.provider_health.HOLD_DOWNS_S": (1.0,),
+    "apps.wan.diagnostics.agent.checks.part.WATCH_EVERY_S": 2.0,
+    "apps.wan.gateway.agent.role.RECONCILE_EVERY_S": 2.0,
+    "apps.wan.internet.agent.providers.MTU_INTERVAL_S": dict.fromkeys(product((False, True), repeat=2), 2.0),
+    "apps.wan.lan.agent.networks.name_servers.MISS_COUNT": 1,
+    "apps.wan.lan.agent.networks.name_servers.TIMEOUT_S": 1.0,
+    "apps.wan.lan.agent.usage.part.REPORT_EVERY_S": 0.5,
 }
 
 needs_root_and_wireguard = pytest.mark.skipif(

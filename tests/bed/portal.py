@@ -46,7 +46,7 @@ OWN_NAMES = {
 # A machine that runs tests has pauses that 30 ms of patience takes for failures of a link; each would double the wait
 # for the next restoration, up to a minute. And 100 probes a second are most of what a quiet branch costs.
 PATIENCE = """
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.inventory.desired_states import devices_mark
 for pair in SitePair.objects.all():
     pair.probe_interval_ms = 60

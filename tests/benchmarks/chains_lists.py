@@ -20,7 +20,7 @@ from itertools import count
 from pathlib import Path
 from statistics import median
 
-from apps.wan.agent.zones.rules import TABLE as ZONES_TABLE
+from apps.wan.zones.agent.rules import TABLE as ZONES_TABLE
 from nfvportal.server.bench.rows import BenchOptions, Row, format_table
 from tests.bed.agents import new_bed
 from tests.bed.internet import shop_company

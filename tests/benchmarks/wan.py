@@ -17,7 +17,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from apps.wan.engine.failover_cost import failover_cost
+from apps.wan.pairs.engine.failover_cost import failover_cost
 from nfvportal.agent.runner import can_schedule_realtime
 from nfvportal.lab.launch import launched_lab
 from nfvportal.lab.topology import load_topology

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
 
-from apps.wan.engine.multipath_switches import HOST_SWITCHES
-from apps.wan.engine.traffic_classes import CLASSES, VOICE
+from apps.wan.bonding.engine.multipath_switches import HOST_SWITCHES
+from apps.wan.qos.engine.traffic_classes import CLASSES, VOICE
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.launch import launched_lab
 from nfvportal.lab.topology import Topology, load_topology

@@ -19,7 +19,7 @@ from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-from apps.wan.agent.proxy.relay import CONGESTION_CONTROL, IPPROTO_MPTCP
+from apps.wan.bonding.agent.proxy.relay import CONGESTION_CONTROL, IPPROTO_MPTCP
 from nfvportal.datapath.linux.netlink import Netlink
 from nfvportal.server.bench.rows import BenchOptions, Better, Row
 from nfvportal.server.bench.steal import StealMeter, processors_may_halt

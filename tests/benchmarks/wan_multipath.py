@@ -16,7 +16,7 @@ and 20 ms, one black hole, in ms of lost capacity: 752 alone; 46 to 60 when the 
 import numpy as np
 import numpy.typing as npt
 
-from apps.wan.engine.hedging import HURRIED_SHARE
+from apps.wan.pairs.engine.hedging import HURRIED_SHARE
 from nfvportal.datapath.plane.jit.kernels import compiled, inlined
 
 SHARED_WINDOWS = 3

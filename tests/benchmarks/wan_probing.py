@@ -10,9 +10,9 @@ from multiprocessing import get_context
 from statistics import median
 from typing import Any
 
-from apps.wan.agent.gateway import Gateway
-from apps.wan.engine.probe_pace import MONTH_S, idle_detection_s, idle_interval_s
-from apps.wan.specs.gateway import probe_interval_ms
+from apps.wan.gateway.agent.role import Gateway
+from apps.wan.gateway.portal.specs import probe_interval_ms
+from apps.wan.pairs.engine.probe_pace import MONTH_S, idle_detection_s, idle_interval_s
 from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.device.in_namespace import ip_json, own_bed
 from tests.device.wan.agent.many_pairs import ManyPairs, address, failures, states

@@ -12,10 +12,10 @@ from typing import Literal
 
 import numpy as np
 
-from apps.wan.agent.links.replay_ring import KEEP_S
-from apps.wan.engine.detector import LinkDown, LinkUp
-from apps.wan.engine.hedging import patience_s
-from apps.wan.engine.map_planner import LinkWeight, plan_map
+from apps.wan.pairs.agent.links.replay_ring import KEEP_S
+from apps.wan.pairs.engine.detector import LinkDown, LinkUp
+from apps.wan.pairs.engine.hedging import patience_s
+from apps.wan.pairs.engine.map_planner import LinkWeight, plan_map
 from nfvportal.portal.alarms.engine import Memory, judge, remember
 from nfvportal.portal.alarms.kinds import KINDS
 from tests.benchmarks.wan_multipath import Numbers, delivered_packets

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import numpy.typing as npt
 
-from apps.wan.agent.links.site_pair import HEDGE_EVERY_S
-from apps.wan.engine.bulk_sending import Bulk
-from apps.wan.engine.detector import Action, Detector, DetectorConfig
-from apps.wan.engine.hedging import hedged_links
+from apps.wan.pairs.agent.links.site_pair import HEDGE_EVERY_S
+from apps.wan.pairs.engine.bulk_sending import Bulk
+from apps.wan.pairs.engine.detector import Action, Detector, DetectorConfig
+from apps.wan.pairs.engine.hedging import hedged_links
 from nfvportal.common.probe_exchange import ProbeHeard
 from tests.benchmarks.wan_recordings import Times
 

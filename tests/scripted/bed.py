@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 from django.core.cache import cache
 
-from apps.wan.agent.telemetry import load
+from apps.wan.history.agent import load
 from nfvportal.common import wire
 from nfvportal.portal.fleet import sessions
 from nfvportal.portal.inventory import agent_messages

@@ -7,8 +7,8 @@ import base64
 import time
 from dataclasses import dataclass, field
 
-from apps.wan.agent.telemetry.reporter import Reporter
 from apps.wan.formats.gateway_spec import parse_gateway_spec
+from apps.wan.history.agent.reporter import Reporter
 
 ROLE = "wan.gateway"
 DETECTION_S = 0.15

@@ -8,7 +8,7 @@ import pytest
 from django.db import connection, transaction
 from django.utils import timezone
 
-from apps.wan.models import FailoverEvent, LinkLatest, LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.models import FailoverEvent, LinkLatest, LinkState, SitePair, WanLink
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from nfvportal.portal.inventory.seeds import seed_demo

@@ -7,7 +7,7 @@ from random import Random
 from django.db import IntegrityError
 from django.utils import timezone
 
-from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, SitePair, WanLink
 from nfvportal.portal.alarms.models import Alarm, Incident
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.events.services import event_publish

@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.pairs.engine.pair_verdict import WORKING
 from tests.bed.agents import new_bed
 from tests.bed.client import Operator
 from tests.bed.faults import dropped

@@ -11,8 +11,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from apps.wan.engine.detector import CRAWL_S, FAILURE_S
-from apps.wan.engine.silence_habit import SilenceHabit
+from apps.wan.pairs.engine.detector import CRAWL_S, FAILURE_S
+from apps.wan.pairs.engine.silence_habit import SilenceHabit
 from tests.device.wan.agent.branch import GATEWAYS, Branch, running_branch
 from tests.support.waiting import wait_until
 

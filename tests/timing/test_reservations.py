@@ -4,7 +4,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from apps.wan.engine.delay_histogram import merged, percentile_ms
+from apps.wan.reservations.engine.delay_histogram import merged, percentile_ms
 from tests.bed.wan_specs import ROLE
 from tests.device.wan.agent.branch import gateway_spec, running_branch
 from tests.device.wan.agent.reserved_load import node_sockets, offer, reservation

@@ -20,14 +20,14 @@ _DRAIN_OUTPUT: Final = {
 }
 
 # The earliest agents serve one site pair and do not name it.
-_OWN_LINKS: Final = "apps.wan.selectors.ownership:own_links"
+_OWN_LINKS: Final = "apps.wan.shared.portal.ownership:own_links"
 _GATEWAY: Final = Owner(
-    ["wan.gateway"], {"link": _OWN_LINKS, "pair": "apps.wan.selectors.ownership:own_pairs"}
+    ["wan.gateway"], {"link": _OWN_LINKS, "pair": "apps.wan.shared.portal.ownership:own_pairs"}
 )
 GATEWAY_SAMPLES: Final = {
     **_GATEWAY.fields,
     "wan_link": _OWN_LINKS,
-    "reservation": "apps.wan.selectors.ownership:own_reservations",
+    "reservation": "apps.wan.shared.portal.ownership:own_reservations",
 }
 
 EVENTS: Final = {

@@ -4,8 +4,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from apps.wan.engine.reservation_spec import MAX_MATCHES, PROTOCOLS
-from apps.wan.engine.reservations import MAX_PRIORITY, MAX_QUEUE_MS, MAX_RATE_BPS, MIN_RATE_BPS
+from apps.wan.reservations.engine.grants import MAX_PRIORITY, MAX_QUEUE_MS, MAX_RATE_BPS, MIN_RATE_BPS
+from apps.wan.reservations.engine.matches import MAX_MATCHES, PROTOCOLS
 from nfvportal.plugins import Action, Field, Query
 
 _optional = partial(Field, is_optional=True)

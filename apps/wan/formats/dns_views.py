@@ -6,9 +6,9 @@ small resolver on a port of its own.
 
 from typing import Final, NamedTuple
 
-from apps.wan.engine.name_access import Access, name_access
-from apps.wan.engine.site_prefixes import containing
 from apps.wan.formats.lan_spec import MAX_NETWORKS, LanSpec, Network
+from apps.wan.lan.engine.name_access import Access, name_access
+from apps.wan.shared.engine.site_prefixes import containing
 from nfvportal.common.name_lists import NameFilter
 
 _PER_NETWORK: Final = 8

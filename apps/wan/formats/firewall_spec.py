@@ -4,9 +4,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Annotated, Final
 
-from apps.wan.engine.internet_policy import parse_inbound
-from apps.wan.engine.traffic_classes import Match
 from apps.wan.formats.pair_spec import MAX_ROUTED
+from apps.wan.internet.engine.policy import parse_inbound
+from apps.wan.qos.engine.traffic_classes import Match
 from nfvportal.common.checks import flag_of
 from nfvportal.common.inputs.config_text import interface_of
 from nfvportal.common.inputs.records import OMIT, items, prefix

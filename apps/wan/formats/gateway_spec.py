@@ -11,8 +11,7 @@ from dataclasses import dataclass, field
 from ipaddress import ip_address
 from typing import Annotated, Any, Final
 
-from apps.wan.engine.addresses import parse_shared
-from apps.wan.engine.diagnosis import parse_host
+from apps.wan.diagnostics.engine.diagnosis import parse_host
 from apps.wan.formats.firewall_spec import DEFAULT_FIREWALL, FirewallSpec
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import MAX_LEARNED, MAX_LISTED, MAX_PAIR_NUMBER, PairSpec
@@ -22,6 +21,7 @@ from apps.wan.formats.settings import (
     STANDBY_PREEMPT_S,
     STANDBY_TIMES_S,
 )
+from apps.wan.shared.engine.addresses import parse_shared
 from nfvportal.common.checks import flag_of, list_of, object_of, whole_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import (

@@ -1,6 +1,6 @@
 """What a host needs to use all links, as files that its own system reads: for hosts without our agent. Pure.
 
-They ask for what ``agent/host.py`` does: an address in each virtual subnet, packets of each address by its own gateway,
+They ask for what ``wan.host`` does: an address in each virtual subnet, packets of each address by its own gateway,
 and a subflow of Multipath TCP from each. A host at the headquarters only has to accept them.
 """
 
@@ -8,8 +8,8 @@ import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
-from apps.wan.engine.multipath_switches import HOST_SWITCHES
+from apps.wan.bonding.engine.multipath_switches import HOST_SWITCHES
+from apps.wan.shared.engine.addresses import EVERYWHERE, of_version, version_of
 from nfvportal.common.inputs.config_text import interface_of
 from nfvportal.datapath.linux.numbers import HOST_TABLES
 

@@ -7,16 +7,16 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Annotated, Final
 
-from apps.wan.engine.dhcp_options import parse_option
-from apps.wan.engine.lan_values import (
+from apps.wan.formats.pair_spec import MAX_NAME_SERVERS, MAX_ROUTED, MAX_SUBNETS
+from apps.wan.lan.engine.dhcp_options import parse_option
+from apps.wan.lan.engine.values import (
     network_of,
     parse_domain,
     parse_forwarded_domain,
     parse_gateway_address,
     parse_label,
 )
-from apps.wan.engine.zones import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule
-from apps.wan.formats.pair_spec import MAX_NAME_SERVERS, MAX_ROUTED, MAX_SUBNETS
+from apps.wan.zones.engine.rules import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule
 from nfvportal.common.checks import flag_of, object_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.config_text import interface_of

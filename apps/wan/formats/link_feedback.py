@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from apps.wan.engine.reservations import Rates
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
+from apps.wan.reservations.engine.grants import Rates
 
 _ENTRY: Final = struct.Struct("!IIIB")
 

@@ -9,9 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Annotated, Final, Literal
 
-from apps.wan.engine.addresses import EVERYWHERE, of_version, version_of
-from apps.wan.engine.detector import DetectorConfig
-from apps.wan.engine.internet_policy import (
+from apps.wan.internet.engine.policy import (
     HEADQUARTERS,
     LOCAL,
     MAX_MATCHES,
@@ -19,10 +17,19 @@ from apps.wan.engine.internet_policy import (
     parse_inbound,
     parse_targets,
 )
-from apps.wan.engine.map_planner import LinkWeight
-from apps.wan.engine.reservation_spec import MAX_NUMBER, TrafficMatch, parse_matches
-from apps.wan.engine.reservations import MAX_PER_PAIR, MAX_PRIORITY, MAX_QUEUE_MS, MAX_RATE_BPS, Demand, Rates
-from apps.wan.engine.traffic_classes import COPIES, SWITCHES, Match, parse_match
+from apps.wan.pairs.engine.detector import DetectorConfig
+from apps.wan.pairs.engine.map_planner import LinkWeight
+from apps.wan.qos.engine.traffic_classes import COPIES, SWITCHES, Match, parse_match
+from apps.wan.reservations.engine.grants import (
+    MAX_PER_PAIR,
+    MAX_PRIORITY,
+    MAX_QUEUE_MS,
+    MAX_RATE_BPS,
+    Demand,
+    Rates,
+)
+from apps.wan.reservations.engine.matches import MAX_NUMBER, TrafficMatch, parse_matches
+from apps.wan.shared.engine.addresses import EVERYWHERE, of_version, version_of
 from nfvportal.common.checks import choice_of, flag_of, object_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.config_text import interface_of

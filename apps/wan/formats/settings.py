@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from apps.wan.engine.internet_policy import MAX_TARGETS, parse_targets
+from apps.wan.internet.engine.policy import MAX_TARGETS, parse_targets
 from nfvportal.common.checks import list_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import split_list

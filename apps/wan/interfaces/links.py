@@ -5,13 +5,13 @@ from typing import Any, Final
 from django.db.models import QuerySet
 from django.utils import timezone
 
-from apps.wan.engine.pair_verdict import WORKING
-from apps.wan.mapping import worst_state_name
-from apps.wan.models import SitePair, WanLink
-from apps.wan.selectors import FRESH, links_of_user, pairs_of
-from apps.wan.selectors.flow_links import links_of_flows
-from apps.wan.services.class_moves import class_move, class_restore
-from apps.wan.services.drains import link_drain, link_undrain
+from apps.wan.bonding.portal.flow_links import links_of_flows
+from apps.wan.pairs.engine.pair_verdict import WORKING
+from apps.wan.pairs.portal.drains import link_drain, link_undrain
+from apps.wan.pairs.portal.mapping import worst_state_name
+from apps.wan.pairs.portal.models import SitePair, WanLink
+from apps.wan.pairs.portal.selectors import FRESH, links_of_user, pairs_of
+from apps.wan.qos.portal.class_moves import class_move, class_restore
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.interfaces.contract import ActionResult, Caller
 

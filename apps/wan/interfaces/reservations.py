@@ -2,13 +2,14 @@
 
 from typing import Any
 
-from apps.wan.engine.reservations import Rates
-from apps.wan.models import Reservation, SitePair
-from apps.wan.selectors import pairs_of
-from apps.wan.selectors.capacity import capacity_of, failure_preview
-from apps.wan.selectors.reservations import reservation_list, settings_of
-from apps.wan.services.reservations import locked_reservation, reservation_release, reservation_save
-from apps.wan.specs.reservations import links_by_id
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.selectors import pairs_of
+from apps.wan.reservations.engine.grants import Rates
+from apps.wan.reservations.portal.capacity import capacity_of, failure_preview
+from apps.wan.reservations.portal.models import Reservation
+from apps.wan.reservations.portal.selectors import reservation_list, settings_of
+from apps.wan.reservations.portal.services import locked_reservation, reservation_release, reservation_save
+from apps.wan.reservations.portal.specs import links_by_id
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.interfaces.contract import ActionResult, Caller, StateConflictError
 

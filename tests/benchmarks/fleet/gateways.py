@@ -18,8 +18,8 @@ from pathlib import Path
 from websockets.asyncio.client import connect
 from websockets.exceptions import WebSocketException
 
-from apps.wan.agent.lan.part import LEASES_AGAIN_S
-from apps.wan.agent.links.site_pair import SAMPLE_EVERY_S, SAMPLE_INTERVALS
+from apps.wan.lan.agent.networks.part import LEASES_AGAIN_S
+from apps.wan.pairs.agent.links.site_pair import SAMPLE_EVERY_S, SAMPLE_INTERVALS
 from nfvportal.agent import portal, roles
 from nfvportal.agent.path_watch import STALLED_CHECKS
 from nfvportal.agent.rollback import SETTLE_S

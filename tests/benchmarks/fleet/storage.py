@@ -32,7 +32,7 @@ HISTORY = f"""
 """
 PARTITIONS = """
 from datetime import date, timedelta
-from apps.wan.services.samples import days_make
+from apps.wan.history.portal.samples import days_make
 for table in ("wan_minutepack", "wan_gatewayload"):
     days_make(table, [date.today() - timedelta(days) for days in range(32)])
 """

@@ -10,7 +10,7 @@ from functools import partial
 
 import psutil
 
-from apps.wan.agent.telemetry.links import AROUND_INCIDENT_S
+from apps.wan.history.agent.links import AROUND_INCIDENT_S
 from nfvportal.server.bench.rows import Row
 from tests.benchmarks.fleet.bed import fleet_bed, lan_of
 from tests.benchmarks.fleet.storage import month_enter, storage_rows

@@ -12,7 +12,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from apps.wan.agent.telemetry.links import AROUND_INCIDENT_S
+from apps.wan.history.agent.links import AROUND_INCIDENT_S
 from nfvportal.server.bench.rows import Row
 from tests.bed.agents import new_bed
 from tests.bed.internet import shop_company

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from typing import Final
 
-from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.pairs.engine.pair_verdict import WORKING
 from tests.bed.internet import UNBONDED
 from tests.bed.traffic import TRAFFIC
 from tests.external.vm.images import Image

@@ -10,7 +10,7 @@ from tests.system.pages.looks import assert_all_looks
 
 SETUP = f"""
 from django.contrib.auth.models import Group, User
-from apps.wan.services.branches import Uplink, branch_add, site_add
+from apps.wan.pairs.portal.branches import Uplink, branch_add, site_add
 User.objects.create_user("ada", password={USER_PASSWORD!r}).groups.add(Group.objects.get(name="admin"))
 hub, _ = site_add(name="paris", actor=None)
 uplinks = [Uplink(hub.interfaces.create(name="wan1", addresses=["203.0.113.2/30"]), 10**7, over="wan1")]

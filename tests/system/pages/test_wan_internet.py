@@ -9,7 +9,7 @@ pytestmark = pytest.mark.long
 
 SETUP = """
 import time
-from apps.wan.models import WanLink
+from apps.wan.pairs.portal.models import WanLink
 from nfvportal.portal.inventory.models import Link
 for port, (name, state) in enumerate({"fiber": "down", "dsl": "up", "lte": "unverified"}.items(), 40100):
     Link.objects.filter(name=name).update(tunnel_port=port)
@@ -17,7 +17,7 @@ for port, (name, state) in enumerate({"fiber": "down", "dsl": "up", "lte": "unve
     WanLink.objects.filter(link__name=name).update(provider_report=report)
 """
 RESTORE = """
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.inventory.models import Link
 SitePair.objects.update(internet_access="unmanaged", internet_classes=[], internet_targets=[])

@@ -10,9 +10,9 @@ from contextlib import ExitStack
 import pytest
 from django.db import models
 
-from apps.wan.engine.traffic_classes import SWITCHES
-from apps.wan.models import LanNetwork, SitePair
-from apps.wan.models.lan import LanSettings, PortForward, ZonePolicy
+from apps.wan.lan.portal.models import LanNetwork, LanSettings, PortForward, ZonePolicy
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.qos.engine.traffic_classes import SWITCHES
 from nfvportal.portal.inventory.models import TUNNEL_PORTS, Link
 from tests.bed.internet import HOSTS, OTHER_BRANCH, SHOP, WEB
 from tests.bed.network import PORTAL_ADDRESS, ip

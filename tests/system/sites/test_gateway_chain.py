@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.pairs.engine.pair_verdict import WORKING
 from tests.bed.client import Operator
 from tests.bed.faults import dropped
 from tests.bed.network import inside

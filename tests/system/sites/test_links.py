@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.pairs.engine.pair_verdict import WORKING
 from tests.bed.client import Operator
 from tests.bed.faults import dropped
 from tests.bed.network import LANS, inside

@@ -7,7 +7,7 @@ from urllib.parse import urljoin
 import pytest
 from playwright.sync_api import expect
 
-from apps.wan.engine.pair_verdict import WORKING
+from apps.wan.pairs.engine.pair_verdict import WORKING
 from tests import CHECKOUT
 from tests.bed.agents import with_packages
 from tests.bed.boxes import BOX_WEB, cable_box, enrol_box

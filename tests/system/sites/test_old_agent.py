@@ -12,8 +12,8 @@ from functools import partial
 
 import pytest
 
+from apps.wan.bonding.portal.selectors import BONDING_FIELDS
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.selectors.bonding import BONDING_FIELDS
 from nfvportal import __version__
 from nfvportal.datapath.plane.jit.directory import cache_directory
 from nfvportal.portal.inventory.held import HELD

@@ -6,6 +6,7 @@ Its imports also resolve to the recorded release.
 import json
 import sys
 
+from apps.wan.models.history import MeasuredRate
 from django.conf import settings
 from django.utils import timezone
 from offline_gateway import NAME, offline_gateway
@@ -14,7 +15,6 @@ from apps.chains.engine.appliances import IMPLEMENTATIONS
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.models import Chain, ChainDrop
 from apps.wan.models import WanLink
-from apps.wan.models.history import MeasuredRate
 from nfvportal.agent.desired import Desired, DesiredStore
 from nfvportal.agent.service import Service
 from nfvportal.agent.uninstall import settings_record

@@ -8,6 +8,10 @@ from types import SimpleNamespace
 from unittest import mock
 
 from apps.cluster.deployment_specs import connection_of, deployment_list, deployment_status
+from apps.wan.agent.links.stall_profiles import StallProfiles
+from apps.wan.agent.telemetry import reporter
+from apps.wan.engine.silence_habit import SilenceHabit
+from apps.wan.specs.gateway import gateway_spec
 from django.conf import settings
 from nfvportal.inventory.models import Device
 
@@ -17,12 +21,8 @@ from apps.chains.engine.packets.protocols import ACK, SYN
 from apps.cluster.services.deployment_clients import client_issue
 from apps.cluster.services.deployments import deployment_create
 from apps.cluster.services.restores import snapshot_request
-from apps.wan.agent.links.stall_profiles import StallProfiles
-from apps.wan.agent.telemetry import reporter
-from apps.wan.engine.silence_habit import SilenceHabit
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.models import SitePair
-from apps.wan.specs.gateway import gateway_spec
 from nfvportal.agent.capture_permission import captures_set
 from nfvportal.agent.change_guard import ChangeGuard
 from nfvportal.agent.desired import Desired, DesiredStore

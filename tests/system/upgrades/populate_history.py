@@ -3,6 +3,10 @@
 import time
 from datetime import timedelta
 
+from apps.wan.models.history import PeerLoss, ToolRun
+from apps.wan.services.gateway_load import load_ingest
+from apps.wan.services.lan_hosts import host_reports_ingest
+from apps.wan.services.minutes import minutes_pack
 from django.utils import timezone
 from nfvportal.config.services import config_apply
 from nfvportal.inventory.models import Device
@@ -14,10 +18,6 @@ from apps.chains.engine.appliances import IMPLEMENTATIONS
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.models import Chain, ChainMinute
 from apps.wan.models import SitePair
-from apps.wan.models.history import PeerLoss, ToolRun
-from apps.wan.services.gateway_load import load_ingest
-from apps.wan.services.lan_hosts import host_reports_ingest
-from apps.wan.services.minutes import minutes_pack
 from tests.support.chains import deployed, runnable, servers_report
 
 APPLIANCES = [

@@ -3,6 +3,9 @@
 import time
 from datetime import timedelta
 
+from apps.wan.services import lan_reports
+from apps.wan.services.headquarters import headquarters_add
+from apps.wan.services.standbys import standby_add
 from django.db import connection
 from django.utils import timezone
 from nfvportal.config.services import config_apply
@@ -12,9 +15,6 @@ from apps.chains.formats.rule_set_file import read_rule_set
 from apps.chains.models import RuleSet
 from apps.chains.services.rule_sets import version_store
 from apps.wan.models import ClassMonth, Drill, FailoverEvent, SitePair, Standby, WanLink
-from apps.wan.services import lan_reports
-from apps.wan.services.headquarters import headquarters_add
-from apps.wan.services.standbys import standby_add
 from tests.wan.branches import device_make
 
 try:

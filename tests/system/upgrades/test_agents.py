@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager, contextmanager
 import pytest
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.fleet.agent_archive import agent_sha256
 from nfvportal.portal.fleet.summaries import summaries_store

@@ -16,8 +16,8 @@ from apps.cluster.models import Deployment
 from apps.cluster.services.restores import snapshot_restore
 from apps.cluster.services.server_reports import server_reports_store
 from apps.cluster.specs.deployments import server_spec
-from apps.wan.agent.links.stall_profiles import StallProfiles
-from apps.wan.engine.silence_habit import SilenceHabit
+from apps.wan.pairs.agent.links.stall_profiles import StallProfiles
+from apps.wan.pairs.engine.silence_habit import SilenceHabit
 from nfvportal.agent.capture_permission import allows_captures
 from nfvportal.agent.change_guard import ChangeGuard
 from nfvportal.agent.desired import Desired, DesiredStore

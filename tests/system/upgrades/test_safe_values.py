@@ -7,7 +7,7 @@ import pytest
 from django.contrib.auth.models import User
 from django.test import Client
 
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.config.models import ChangeSet
 from nfvportal.portal.config.services import config_apply, config_export
 from nfvportal.portal.config.upgrade.selectors import undecided_alarms

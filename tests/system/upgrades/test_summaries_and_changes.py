@@ -5,7 +5,7 @@ from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
-from apps.wan.services.minutes import minutes_pack
+from apps.wan.history.portal.minutes import minutes_pack
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.fleet.summaries import summaries_store
 from nfvportal.portal.inventory.models import Site

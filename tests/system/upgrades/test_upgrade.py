@@ -18,7 +18,7 @@ from apps.cluster.models import Deployment as ClusterDeployment
 from apps.mptcp.models import Capture, Sensor, Subscription
 from apps.mptcp.services.captures import capture_open
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import BgpNeighbour
+from apps.wan.routing.portal.models import BgpNeighbour
 from nfvportal.agent.desired import DesiredStore
 from nfvportal.portal.accounts.sealing import unseal
 from nfvportal.portal.alarms.selectors import open_alarms

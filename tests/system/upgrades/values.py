@@ -4,8 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from apps.wan.models import WanLink
-from apps.wan.selectors.history import link_series
+from apps.wan.history.portal.series import link_series
+from apps.wan.pairs.portal.models import WanLink
 
 # Of the samples in ``populate_devices.summaries_of``.
 SUMMARY = {

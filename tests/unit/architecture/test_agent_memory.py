@@ -50,7 +50,7 @@ def large_libraries(code: str) -> set[str]:
 
 @pytest.mark.slow
 def test_the_agent_with_every_role_and_the_proxy_load_none() -> None:
-    assert large_libraries(f"{ALL_ROLES}\nimport apps.wan.agent.proxy.process") == set()
+    assert large_libraries(f"{ALL_ROLES}\nimport apps.wan.bonding.agent.proxy.process") == set()
 
 
 def test_a_forwarder_needs_none_for_its_kernels() -> None:

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from apps.chains.models import RuleSet
-from apps.wan.models import LanNetwork
+from apps.wan.lan.portal.models import LanNetwork
 from nfvportal.portal.accounts.sealing import with_kept_secrets, without_secrets
 from nfvportal.portal.lists.models import BlockList
 from tests.support.chains import box_make

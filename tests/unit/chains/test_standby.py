@@ -7,8 +7,8 @@ from apps.chains.models import AttachmentPoint, LatencySample
 from apps.chains.services import losses
 from apps.chains.services.attachments import attachment_save
 from apps.chains.services.plans import servers_at_hand
-from apps.wan.models import LanNetwork
-from apps.wan.services.lan import lan_save
+from apps.wan.lan.portal.models import LanNetwork
+from apps.wan.lan.portal.services import lan_save
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.fleet.ownership import event_problems
 from nfvportal.portal.fleet.samples import samples_ingest

@@ -12,7 +12,7 @@ MODULES = (
     "apps.chains.engine.openflow.codec", "apps.chains.engine.packets.resolution", "apps.chains.engine.plane.shim",
     "apps.chains.engine.streams.reassembler", "apps.cluster.agent.raft.codec", "apps.cluster.engine.routes.adjacency",
     "apps.cluster.agent.raft.wire", "apps.cluster.engine.map_server", "nfvportal.datapath.linux.dns",
-    "apps.wan.engine.name_book", "apps.wan.engine.packet_repair", "apps.wan.engine.subflow_packets",
+    "apps.wan.qos.engine.name_book", "apps.wan.pairs.engine.packet_repair", "apps.wan.bonding.engine.subflow_packets",
     "nfvportal.common.probe_codec", "nfvportal.portal.web.live.frames", "nfvportal.datapath.plane.bundles",
     "nfvportal.portal.fleet.southbound.session",
 )  # fmt: skip
@@ -40,8 +40,9 @@ def chain_frames(data):
 
 def wan_packets(data):
     """What a gateway reads of the packets that it forwards, of DNS replies, and of authentic probes."""
-    from apps.wan.engine import packet_repair, subflow_packets, unacknowledged
-    from apps.wan.engine.name_book import NameBook
+    from apps.wan.bonding.engine import subflow_packets
+    from apps.wan.pairs.engine import packet_repair, unacknowledged
+    from apps.wan.qos.engine.name_book import NameBook
     from nfvportal.common import probe_codec
     from nfvportal.datapath.linux import dns
 

@@ -5,7 +5,7 @@ import pytest
 from apps.mptcp.agent.sensor import parse_sensor_spec
 from apps.mptcp.seeds import seed_demo
 from apps.mptcp.services.sensors import sensor_set
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Device
 from tests.support.demo import pair as pair

@@ -10,7 +10,7 @@ from django.forms import MultiWidget
 from django.test import Client
 
 from apps.chains.models import NfType
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.accounts.access import sites_of
 from nfvportal.portal.accounts.models import ApiToken
 from nfvportal.portal.accounts.read_only import ReadOnlyAdmin

@@ -14,7 +14,7 @@ from websockets.exceptions import ConnectionClosed
 from apps.chains.formats.definition import definition_parse
 from apps.chains.models import Chain
 from apps.mptcp.models import AssociationDomain, Connection
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.accounts.access import RANK, Role
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.events.services import event_publish

@@ -34,18 +34,11 @@ from apps.mptcp.models import (
     Verdict,
 )
 from apps.slices.services.lifecycle import slice_save
-from apps.wan.models import (
-    BgpNeighbour,
-    Drill,
-    GatewayRouting,
-    MapEpoch,
-    SitePair,
-    Standby,
-    VirtualSubnet,
-    WanLink,
-    history,
-    lan,
-)
+from apps.wan.history.portal import models as history
+from apps.wan.lan.portal import models as lan
+from apps.wan.pairs.portal.models import Drill, MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.standby.portal.models import Standby
 from nfvportal.portal.accounts.access import RANK, Role
 from nfvportal.portal.accounts.models import ApiToken, SiteLimit
 from nfvportal.portal.accounts.sealing import seal

@@ -10,7 +10,7 @@ from apps.chains.models import NfType
 from apps.chains.services import apply_job
 from apps.slices.models import Slice
 from apps.slices.services import admission, lifecycle
-from apps.wan.models import LinkLatest, LinkState, WanLink
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, WanLink
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.models import DesiredState
 from nfvportal.portal.jobs import services as jobs

@@ -12,7 +12,8 @@ from apps.slices.formats.window import DAYS
 from apps.slices.services.admission import slice_preview
 from apps.slices.services.lifecycle import slice_save
 from apps.slices.services.network import RejectedError
-from apps.wan.models import GatewayRouting, LinkLatest, LinkState
+from apps.wan.pairs.portal.models import LinkLatest, LinkState
+from apps.wan.routing.portal.models import GatewayRouting
 from nfvportal.portal.inventory.models import Link
 from tests.support.chains import PARAMS, box_make
 from tests.support.interfaces import act, query

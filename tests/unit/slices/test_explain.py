@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.models import Reservation
+from apps.wan.reservations.portal.models import Reservation
 from nfvportal.datapath.linux.trace_records import Packet, Trace, TraceEvent
 from nfvportal.portal.inventory.models import Device
 from tests.support.explained import answer_of, answering, explained, subjects

@@ -5,7 +5,7 @@ import pytest
 from apps.slices.models import Slice
 from apps.slices.services.lifecycle import slice_delete, slice_replan, slice_save
 from apps.slices.services.network import RejectedError
-from apps.wan.models import LinkLatest, LinkState
+from apps.wan.pairs.portal.models import LinkLatest, LinkState
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.interfaces.contract import StateConflictError

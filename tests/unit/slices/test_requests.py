@@ -9,7 +9,7 @@ import pytest
 from apps.slices.formats.request import FIELDS, request_parse
 from apps.slices.models import Slice
 from apps.slices.tasks import wake
-from apps.wan.models import LinkLatest
+from apps.wan.pairs.portal.models import LinkLatest
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.documents import read_document
 from nfvportal.common.layout import IMPORT_ROOT

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from apps.wan.models import MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.models import MapEpoch, SitePair, VirtualSubnet, WanLink
 from nfvportal.portal.accounts.sealing import seal
 from nfvportal.portal.inventory.bulk import grown_tables_analyze
 from nfvportal.portal.inventory.desired_states import roles_mark

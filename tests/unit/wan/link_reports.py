@@ -3,8 +3,8 @@
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import LinkLatest, LinkState, WanLink
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, WanLink
 from apps.wan.tasks import reconcile
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.services import event_publish

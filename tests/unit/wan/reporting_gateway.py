@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import pytest
 from django.utils import timezone
 
-from apps.wan.agent.telemetry import reporter
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import SitePair, WanLink
-from apps.wan.selectors.history import link_series
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.history.agent import reporter
+from apps.wan.history.portal.series import link_series
+from apps.wan.pairs.portal.models import SitePair, WanLink
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.role_host import HostedContext
 from nfvportal.agent.spool import Spool

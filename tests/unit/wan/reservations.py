@@ -2,9 +2,9 @@
 
 import time
 
-from apps.wan.engine.delay_histogram import bucket_of
-from apps.wan.models import Reservation
-from apps.wan.specs.gateway import gateway_specs
+from apps.wan.gateway.portal.specs import gateway_specs
+from apps.wan.reservations.engine.delay_histogram import bucket_of
+from apps.wan.reservations.portal.models import Reservation
 from apps.wan.tasks import ingest_gateway_samples
 from nfvportal.portal.inventory.models import Device
 

@@ -6,7 +6,7 @@ import pytest
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile_state
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device, Site

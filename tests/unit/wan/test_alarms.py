@@ -7,8 +7,8 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
-from apps.wan.models import LinkState, SitePair
-from apps.wan.services.pairs import pair_delete
+from apps.wan.pairs.portal.models import LinkState, SitePair
+from apps.wan.pairs.portal.services import pair_delete
 from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event

@@ -13,10 +13,10 @@ from django.test import Client
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import MapEpoch, SitePair, VirtualSubnet
-from apps.wan.services.maps import map_set
-from apps.wan.services.pairs import pair_delete, pair_save
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.maps import map_set
+from apps.wan.pairs.portal.models import MapEpoch, SitePair, VirtualSubnet
+from apps.wan.pairs.portal.services import pair_delete, pair_save
 from apps.wan.tasks import ingest_gateway_samples, rollup
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device, Link, Site

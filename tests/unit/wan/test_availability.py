@@ -7,9 +7,10 @@ from django.contrib.auth.models import User
 from django.db import connection
 from django.utils import timezone
 
-from apps.wan.models import LinkLatest, PeerLoss, SitePair, WanLink
-from apps.wan.selectors.report import month_report
-from apps.wan.services.peer_losses import losses_settle
+from apps.wan.history.portal.models import PeerLoss
+from apps.wan.history.portal.report import month_report
+from apps.wan.pairs.portal.models import LinkLatest, SitePair, WanLink
+from apps.wan.pairs.portal.peer_losses import losses_settle
 from apps.wan.tasks import record_reachability
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.events.models import Event

@@ -2,9 +2,9 @@
 
 import pytest
 
-from apps.wan.services.branches import Uplink, branch_add
-from apps.wan.services.headquarters import headquarters_add
-from apps.wan.services.pairs import EDITABLE, pair_save
+from apps.wan.pairs.portal.branches import Uplink, branch_add
+from apps.wan.pairs.portal.headquarters import headquarters_add
+from apps.wan.pairs.portal.services import EDITABLE, pair_save
 from tests.unit.wan.branches import device_make
 
 pytestmark = pytest.mark.django_db

@@ -2,10 +2,10 @@
 
 import pytest
 
-from apps.wan.models import SitePair
-from apps.wan.selectors.bonding import BONDING_FIELDS
-from apps.wan.services.pairs import pair_fields_save
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.bonding.portal.selectors import BONDING_FIELDS
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.services import pair_fields_save
 from tests.support.people import session_client
 
 pytestmark = pytest.mark.django_db

@@ -7,7 +7,7 @@ import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 
 from apps.wan.overview import tile
-from apps.wan.selectors.summaries import wan_metrics
+from apps.wan.pairs.portal.summaries import wan_metrics
 from nfvportal.portal.inventory.models import Link, Site
 from tests.support.people import session_client
 from tests.support.table_cases import CASES, two_sites

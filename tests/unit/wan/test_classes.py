@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 import pytest
 from django.contrib.auth.models import User
 
-from apps.wan.models import SitePair
-from apps.wan.selectors import class_list, pair_list
-from apps.wan.selectors.report import month_report
-from apps.wan.services.pairs import pair_fields_save
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.history.portal.report import month_report
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.selectors import class_list, pair_list
+from apps.wan.pairs.portal.services import pair_fields_save
 from apps.wan.tasks import ingest_gateway_samples, reconcile
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Link

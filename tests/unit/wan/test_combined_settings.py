@@ -5,7 +5,7 @@ import random
 import pytest
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
-from apps.wan.specs.gateway import gateway_specs
+from apps.wan.gateway.portal.specs import gateway_specs
 from nfvportal.portal.config.services import config_apply
 from nfvportal.portal.inventory.models import Device
 from tests.support.examples import repetitions

@@ -4,8 +4,9 @@ import pytest
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from apps.wan.models import SitePair, Standby, WanLink
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.models import SitePair, WanLink
+from apps.wan.standby.portal.models import Standby
 from nfvportal.portal.config.services import config_apply
 from nfvportal.portal.inventory.models import Device
 from tests.support.configuration import apply, assert_no_change, example, exported, rejected

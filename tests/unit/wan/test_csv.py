@@ -2,8 +2,8 @@
 
 import pytest
 
-from apps.wan.models import SitePair
-from apps.wan.services.pairs import pair_delete
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.services import pair_delete
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.tables.csv_exchange import CSV_TABLES, table_import, table_read, table_to_csv
 

@@ -6,9 +6,9 @@ import pytest
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import Drill, FailoverEvent, SitePair, WanLink
-from apps.wan.services.drills import drill_cancel, drill_plan
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.drills import drill_cancel, drill_plan
+from apps.wan.pairs.portal.models import Drill, FailoverEvent, SitePair, WanLink
 from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Device

@@ -14,17 +14,17 @@ from django.utils import timezone
 from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.models import FailoverEvent, LinkState, MapEpoch, SitePair, TunnelEnd, WanLink
-from apps.wan.selectors import failover_data, link_state_data, wan_link_list
-from apps.wan.services.failover_costs import (
+from apps.wan.history.portal.samples import BIN_COLUMNS, samples_copy
+from apps.wan.pairs.portal.failover_costs import (
     COST_WINDOW_S,
     GIVE_UP_AFTER,
     OTHER_GATEWAY_WITHIN,
     PAYLOAD_SHARE,
     failover_measure,
 )
-from apps.wan.services.reports import known_links
-from apps.wan.services.samples import BIN_COLUMNS, samples_copy
+from apps.wan.pairs.portal.models import FailoverEvent, LinkState, MapEpoch, SitePair, TunnelEnd, WanLink
+from apps.wan.pairs.portal.reports import known_links
+from apps.wan.pairs.portal.selectors import failover_data, link_state_data, wan_link_list
 from apps.wan.tasks import (
     ingest_gateway_samples,
     measure_costs,
@@ -525,6 +525,6 @@ def test_a_tunnel_report_of_a_link_that_is_deleted_meanwhile_is_dropped(pair, mo
         return found
 
     Link.objects.filter(name="fiber").update(tunnel_port=40_001)
-    monkeypatch.setattr("apps.wan.services.tunnels.known_links", found_and_deleted)
+    monkeypatch.setattr("apps.wan.pairs.portal.tunnels.known_links", found_and_deleted)
     tell("gw-a")
     assert not TunnelEnd.objects.exists()

@@ -2,14 +2,14 @@
 
 import pytest
 
-from apps.wan.engine.internet_policy import PRIVATE
-from apps.wan.models import GatewayRouting
-from apps.wan.models.lan import LanSettings
-from apps.wan.services.branches import Uplink, branch_add
-from apps.wan.services.lan import lan_save
-from apps.wan.services.pairs import pair_delete, pair_fields_save
-from apps.wan.services.routing import routing_save
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.internet.engine.policy import PRIVATE
+from apps.wan.lan.portal.models import LanSettings
+from apps.wan.lan.portal.services import lan_save
+from apps.wan.pairs.portal.branches import Uplink, branch_add
+from apps.wan.pairs.portal.services import pair_delete, pair_fields_save
+from apps.wan.routing.portal.models import GatewayRouting
+from apps.wan.routing.portal.services import routing_save
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.services import config_apply
 from nfvportal.portal.inventory.models import DeviceMark

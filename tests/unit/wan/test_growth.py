@@ -16,15 +16,17 @@ from django.utils import timezone
 from apps.wan import tasks
 from apps.wan.formats.gateway_spec import MAX_PAIRS, parse_gateway_spec
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
-from apps.wan.models import LinkLatest, LinkState, MapEpoch, SitePair, Standby, VirtualSubnet, WanLink
-from apps.wan.selectors import pair_data, pair_list
-from apps.wan.selectors.summaries import pair_summaries
-from apps.wan.services import branch_import, pairs
-from apps.wan.services.branch_table import branch_arguments, branch_rows
-from apps.wan.services.branches import branch_add, branches_add
-from apps.wan.services.pairs import Subnet, subnets_check
-from apps.wan.services.reports import link_states_of
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal import branch_import
+from apps.wan.pairs.portal import services as pairs
+from apps.wan.pairs.portal.branch_table import branch_arguments, branch_rows
+from apps.wan.pairs.portal.branches import branch_add, branches_add
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.reports import link_states_of
+from apps.wan.pairs.portal.selectors import pair_data, pair_list
+from apps.wan.pairs.portal.services import Subnet, subnets_check
+from apps.wan.pairs.portal.summaries import pair_summaries
+from apps.wan.standby.portal.models import Standby
 from nfvportal.agent.outbox import Outbox
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
@@ -113,7 +115,7 @@ def test_an_import_marks_each_device_once_and_asks_for_one_computation(
 @pytest.mark.slow
 @pytest.mark.long
 def test_many_marks_are_computed_in_batches_with_the_same_result(hubs, monkeypatch):
-    monkeypatch.setattr("apps.wan.services.internet.INTERNET_PROBE_INTERVAL_MS", 10)
+    monkeypatch.setattr("apps.wan.internet.portal.services.INTERNET_PROBE_INTERVAL_MS", 10)
     add(range(1, 21))
     monkeypatch.setattr(desired_states, "BATCH_SIZE", 15)
     assert marked_reconcile(budget_s=0) == 15, "the rest is left to the next sweep"

@@ -8,12 +8,12 @@ import pytest
 from django.contrib.auth.models import User
 from django.utils import timezone
 
-from apps.wan.agent.telemetry.firewall import BURST_COUNT, PER_SOURCE_COUNT, FirewallRecorder
-from apps.wan.engine.zones import rule_key
-from apps.wan.models import TunnelEnd, WanLink
-from apps.wan.models.history import DeniedConnection, LanHost
-from apps.wan.models.lan import LanSettings, UsageHour, ZonePolicy
+from apps.wan.history.agent.firewall import BURST_COUNT, PER_SOURCE_COUNT, FirewallRecorder
+from apps.wan.history.portal.models import DeniedConnection, LanHost
+from apps.wan.lan.portal.models import LanSettings, UsageHour, ZonePolicy
+from apps.wan.pairs.portal.models import TunnelEnd, WanLink
 from apps.wan.tasks import prune_hosts
+from apps.wan.zones.engine.rules import rule_key
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Site

@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from apps.wan.models.lan import LanNetwork, ZonePolicy
+from apps.wan.lan.portal.models import LanNetwork, ZonePolicy
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs import values
 from nfvportal.portal.web.rest import typed

@@ -6,10 +6,10 @@ import pytest
 from django.contrib.auth.models import User
 
 from apps.wan.declarations.links import ACTIONS, QUERIES
-from apps.wan.engine.traffic_classes import CLASSES
 from apps.wan.events import LINK_STATES
-from apps.wan.models import SitePair
-from apps.wan.selectors import map_get, subflow_list
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.selectors import map_get, subflow_list
+from apps.wan.qos.engine.traffic_classes import CLASSES
 from apps.wan.tasks import ingest_gateway_samples, reconcile
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.events.models import Event

@@ -7,11 +7,11 @@ import pytest
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import SitePair
-from apps.wan.selectors import pair_list, pair_parts
-from apps.wan.services.branches import Uplink, branch_add
-from apps.wan.services.pairs import pair_fields_save
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.branches import Uplink, branch_add
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.selectors import pair_list, pair_parts
+from apps.wan.pairs.portal.services import pair_fields_save
 from apps.wan.tasks import reconcile, reconcile_state
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
@@ -148,7 +148,7 @@ def test_a_provider_is_not_blamed_while_the_report_of_its_return_may_be_waiting(
     link = branch.links.get(link__name="lyon-eth1")
     link.states.create(device=branch.gateway_a, state="up", since=timezone.now())
     with monkeypatch.context() as storm:
-        storm.setattr("apps.wan.services.alarms.is_storm", lambda: True)
+        storm.setattr("apps.wan.pairs.portal.alarms.is_storm", lambda: True)
         report(branch.gateway_a, "down", age_s=60)
     assert not alarms.exists()
     reconcile()

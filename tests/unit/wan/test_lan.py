@@ -7,13 +7,14 @@ from dataclasses import replace
 import pytest
 from django.db.models import F
 
-from apps.wan.agent.diagnostics import firewall_checks, part
-from apps.wan.engine.site_prefixes import containing
-from apps.wan.models import SitePair, Standby, VirtualSubnet, WanLink
-from apps.wan.models.lan import LanNetwork, LanReport, UsageHour
-from apps.wan.specs.gateway import gateway_spec
-from apps.wan.specs.hosts import host_spec
-from apps.wan.specs.lan import site_prefixes
+from apps.wan.bonding.portal.host_specs import host_spec
+from apps.wan.diagnostics.agent.checks import firewall_checks, part
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.lan.portal.models import LanNetwork, LanReport, UsageHour
+from apps.wan.lan.portal.specs import site_prefixes
+from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, WanLink
+from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.standby.portal.models import Standby
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.config.services import config_export
 from nfvportal.portal.inventory.desired_states import devices_reconcile

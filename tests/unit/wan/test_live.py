@@ -12,11 +12,11 @@ import pytest_asyncio
 from django.contrib.auth.models import User
 
 from apps.wan.events import PairSnapshot, WanSnapshot
-from apps.wan.models import SitePair, VirtualSubnet, WanLink
-from apps.wan.selectors import pair_snapshot
-from apps.wan.selectors.summaries import wan_snapshot
-from apps.wan.services.announcements import announce_pair, announce_removed, is_list_turn
-from apps.wan.services.maps import map_set
+from apps.wan.pairs.portal.announcements import announce_pair, announce_removed, is_list_turn
+from apps.wan.pairs.portal.maps import map_set
+from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.selectors import pair_snapshot
+from apps.wan.pairs.portal.summaries import wan_snapshot
 from apps.wan.tasks import (
     ingest_gateway_samples,
     ingest_host_samples,
@@ -43,7 +43,7 @@ FAILOVERS_SHOWN = 3
 @pytest.fixture(autouse=True)
 def _short_failover_list(monkeypatch):
     """Some tests overflow the list, and each failover takes hundreds of queries."""
-    monkeypatch.setattr("apps.wan.selectors.FAILOVERS_SHOWN", FAILOVERS_SHOWN)
+    monkeypatch.setattr("apps.wan.pairs.portal.selectors.FAILOVERS_SHOWN", FAILOVERS_SHOWN)
 
 
 @pytest_asyncio.fixture

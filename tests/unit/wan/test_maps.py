@@ -11,9 +11,9 @@ from django.utils import timezone
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.models import LinkState, MapEpoch, SitePair, VirtualSubnet, WanLink
-from apps.wan.services import maps
-from apps.wan.services.maps import map_replan, map_set
+from apps.wan.pairs.portal import maps
+from apps.wan.pairs.portal.maps import map_replan, map_set
+from apps.wan.pairs.portal.models import LinkState, MapEpoch, SitePair, VirtualSubnet, WanLink
 from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.models import AuditEntry

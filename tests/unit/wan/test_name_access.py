@@ -2,9 +2,9 @@
 
 import pytest
 
-from apps.wan.agent.zones.list_sets import ListSets
-from apps.wan.engine.name_access import Access, name_access
-from apps.wan.engine.zones import rules_of
+from apps.wan.lan.engine.name_access import Access, name_access
+from apps.wan.zones.agent.list_sets import ListSets
+from apps.wan.zones.engine.rules import rules_of
 from nfvportal.common.errors import InvalidInputError
 
 NONE, INTERNAL, PUBLIC, ALL = Access.NONE, Access.INTERNAL, Access.PUBLIC, Access.ALL

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from apps.wan.models import SitePair
-from apps.wan.services.branches import site_add
-from apps.wan.specs.gateway import described_pairs, pair_problem
+from apps.wan.gateway.portal.specs import described_pairs, pair_problem
+from apps.wan.pairs.portal.branches import site_add
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.inventory.enrolment import device_enrol, enrolment_open
 from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from tests.support.people import session_client

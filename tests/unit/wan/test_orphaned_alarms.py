@@ -1,7 +1,7 @@
 """An alarm that was reported during its site pair's deletion does not stay."""
 
 from apps.wan import tasks
-from apps.wan.services.orphaned_alarms import orphaned_alarms
+from apps.wan.pairs.portal.orphaned_alarms import orphaned_alarms
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import alarm_report
 

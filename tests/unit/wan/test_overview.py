@@ -7,9 +7,9 @@ from django.core.cache import cache
 from django.utils import timezone
 
 from apps.wan import overview
-from apps.wan.models import LinkLatest, LinkState, WanLink
-from apps.wan.services.minutes import minutes_roll_up
-from apps.wan.services.samples import LINK_COLUMNS, samples_copy
+from apps.wan.history.portal.minutes import minutes_roll_up
+from apps.wan.history.portal.samples import LINK_COLUMNS, samples_copy
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, WanLink
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.inventory.models import Device, Site
 from tests.support.demo import failover_make, pairs_make

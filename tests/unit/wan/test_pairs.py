@@ -7,9 +7,9 @@ import pytest
 from django.test import Client
 
 from apps.wan.formats.gateway_spec import parse_pair_spec
-from apps.wan.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
-from apps.wan.services.pairs import pair_delete, pair_save
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.services import pair_delete, pair_save
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.inventory.models import Device, DeviceMark, Link
 from tests.support.demo import failover_make

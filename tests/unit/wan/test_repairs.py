@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from django.utils import timezone
 
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from apps.wan.tasks import record_repair
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import alarms_sweep

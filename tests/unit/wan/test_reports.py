@@ -9,9 +9,9 @@ from django.utils import timezone
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.models import FailoverEvent, LinkState, SitePair
-from apps.wan.selectors import link_state_data, wan_link_list
-from apps.wan.selectors.summaries import wan_snapshot
+from apps.wan.pairs.portal.models import FailoverEvent, LinkState, SitePair
+from apps.wan.pairs.portal.selectors import link_state_data, wan_link_list
+from apps.wan.pairs.portal.summaries import wan_snapshot
 from apps.wan.tasks import (
     reconcile_state,
     record_failover,

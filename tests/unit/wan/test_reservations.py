@@ -9,7 +9,7 @@ from django.contrib.auth.models import User
 from django.db import connection
 from django.utils import timezone
 
-from apps.wan.models import Reservation
+from apps.wan.reservations.portal.models import Reservation
 from apps.wan.tasks import delete_released
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.interfaces.contract import StateConflictError

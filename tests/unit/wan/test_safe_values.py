@@ -5,9 +5,9 @@ import pytest
 from apps.chains.formats.definition import definition_parse
 from apps.chains.seeds import catalogue_seed
 from apps.chains.services.chains import chain_create
-from apps.wan.models import SitePair
-from apps.wan.models.lan import LanReport
-from apps.wan.services.headquarters import headquarters_add
+from apps.wan.lan.portal.models import LanReport
+from apps.wan.pairs.portal.headquarters import headquarters_add
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.config.upgrade.selectors import undecided_alarms
 from nfvportal.portal.config.upgrade.services import safe_values_apply

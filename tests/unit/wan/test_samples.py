@@ -9,11 +9,8 @@ import pytest
 from django.db import connection
 from django.utils import timezone
 
-from apps.wan.models import SitePair, WanLink
-from apps.wan.selectors import goodput_by_second, traffic_bins
-from apps.wan.selectors.history import link_series
-from apps.wan.services.minutes import HOURS_KEPT, minutes_pack, minutes_roll_up
-from apps.wan.services.samples import (
+from apps.wan.history.portal.minutes import HOURS_KEPT, minutes_pack, minutes_roll_up
+from apps.wan.history.portal.samples import (
     BIN_COLUMNS,
     DAYS_AHEAD,
     LINK_COLUMNS,
@@ -23,6 +20,9 @@ from apps.wan.services.samples import (
     partitions_make,
     samples_copy,
 )
+from apps.wan.history.portal.series import link_series
+from apps.wan.pairs.portal.models import SitePair, WanLink
+from apps.wan.pairs.portal.selectors import goodput_by_second, traffic_bins
 from apps.wan.tasks import partitions, rollup
 from nfvportal.portal.jobs.retention import RETENTION
 

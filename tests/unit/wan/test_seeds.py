@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.host import parse_host_spec
-from apps.wan.models import MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.bonding.agent.host import parse_host_spec
+from apps.wan.pairs.portal.models import MapEpoch, SitePair, VirtualSubnet, WanLink
 from apps.wan.seeds import seed_demo as wan_seed
 from nfvportal.lab.topology import load_topology
 from nfvportal.lab.traffic.flows import parse_flows

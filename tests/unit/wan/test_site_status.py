@@ -5,10 +5,10 @@ import time
 import pytest
 from django.utils import timezone
 
-from apps.wan.models import LinkState, WanLink
-from apps.wan.selectors import link_data, wan_link_list
-from apps.wan.selectors.link_summaries import link_summaries
-from apps.wan.services.link_samples import link_batches_ingest
+from apps.wan.history.portal.link_samples import link_batches_ingest
+from apps.wan.pairs.portal.link_summaries import link_summaries
+from apps.wan.pairs.portal.models import LinkState, WanLink
+from apps.wan.pairs.portal.selectors import link_data, wan_link_list
 from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.overview.site_status import site_statuses
 from tests.support.demo import pairs_make

@@ -8,11 +8,11 @@ from cryptography.fernet import Fernet
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from apps.wan.agent.host import parse_host_spec
+from apps.wan.bonding.agent.host import parse_host_spec
+from apps.wan.bonding.portal.host_specs import host_spec, traffic_spec
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import SitePair, VirtualSubnet, WanLink
-from apps.wan.specs.gateway import PROBES_PER_S, gateway_spec, probe_interval_ms
-from apps.wan.specs.hosts import host_spec, traffic_spec
+from apps.wan.gateway.portal.specs import PROBES_PER_S, gateway_spec, probe_interval_ms
+from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, WanLink
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.inventory.desired_states import devices_reconcile

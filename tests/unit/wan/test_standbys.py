@@ -10,15 +10,16 @@ from django.apps import apps as django_apps
 from django.db.models import F
 from django.utils import timezone
 
-from apps.wan.agent.standby.vrrp import _settings as keepalived_settings
-from apps.wan.agent.standby.watchdog import Watchdog
 from apps.wan.formats.gateway_spec import parse_settings
 from apps.wan.formats.settings import check_standby_time
-from apps.wan.models import LinkState, SitePair, Standby
-from apps.wan.selectors import pair_data, pair_list, site_addresses
-from apps.wan.selectors.takeover import takeover_of
-from apps.wan.services.standbys import standby_add, standby_delete, standby_save
-from apps.wan.specs.gateway import gateway_spec, gateway_specs
+from apps.wan.gateway.portal.specs import gateway_spec, gateway_specs
+from apps.wan.pairs.portal.models import LinkState, SitePair
+from apps.wan.pairs.portal.selectors import pair_data, pair_list, site_addresses
+from apps.wan.standby.agent.vrrp import _settings as keepalived_settings
+from apps.wan.standby.agent.watchdog import Watchdog
+from apps.wan.standby.portal.models import Standby
+from apps.wan.standby.portal.services import standby_add, standby_delete, standby_save
+from apps.wan.standby.portal.takeover import takeover_of
 from apps.wan.tasks import reconcile_state, record_failover
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm

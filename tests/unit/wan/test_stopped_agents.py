@@ -5,7 +5,8 @@ from datetime import timedelta
 import pytest
 from django.utils import timezone
 
-from apps.wan.models import LinkState, PeerLoss
+from apps.wan.history.portal.models import PeerLoss
+from apps.wan.pairs.portal.models import LinkState
 from apps.wan.tasks import check_unreachable, record_reachability
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event

@@ -9,8 +9,8 @@ from django.core.cache import cache
 from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
-from apps.wan.models import FailoverEvent, LinkLatest, MapEpoch
-from apps.wan.services import reactions
+from apps.wan.gateway.portal import reactions
+from apps.wan.pairs.portal.models import FailoverEvent, LinkLatest, MapEpoch
 from apps.wan.tasks import check_unreachable, reconcile
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.alarms.models import Alarm

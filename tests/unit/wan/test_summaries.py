@@ -7,13 +7,13 @@ from django.db import connection
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import SITE_LEASE
-from apps.wan.models import ClassMonth, LinkState, SitePair, WanLink
-from apps.wan.models.lan import LanReport, LanSettings, UsageHour
-from apps.wan.selectors import goodput_list
-from apps.wan.selectors.capacity import capacity_of
-from apps.wan.selectors.summaries import wan_metrics
-from apps.wan.services.minutes import minutes_pack
-from apps.wan.services.samples import latest_set
+from apps.wan.history.portal.minutes import minutes_pack
+from apps.wan.history.portal.samples import latest_set
+from apps.wan.lan.portal.models import LanReport, LanSettings, UsageHour
+from apps.wan.pairs.portal.models import ClassMonth, LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.selectors import goodput_list
+from apps.wan.pairs.portal.summaries import wan_metrics
+from apps.wan.reservations.portal.capacity import capacity_of
 from apps.wan.tasks import reconcile, rollup
 from nfvportal.portal.fleet import leases
 from nfvportal.portal.runtime.health.heartbeats import valkey

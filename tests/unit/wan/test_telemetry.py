@@ -12,10 +12,18 @@ from django.utils import timezone
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.models import ClassRates, HostSubflows, LinkLatest, LinkState, ProxyUse, SitePair, WanLink
-from apps.wan.selectors import CLASSES_FRESH, PROXY_FRESH, pair_snapshot
-from apps.wan.selectors.summaries import wan_snapshot
-from apps.wan.services.rows import GATEWAY, HOST, TRAFFIC, rows_of
+from apps.wan.pairs.portal.models import (
+    ClassRates,
+    HostSubflows,
+    LinkLatest,
+    LinkState,
+    ProxyUse,
+    SitePair,
+    WanLink,
+)
+from apps.wan.pairs.portal.selectors import CLASSES_FRESH, PROXY_FRESH, pair_snapshot
+from apps.wan.pairs.portal.summaries import wan_snapshot
+from apps.wan.shared.portal.rows import GATEWAY, HOST, TRAFFIC, rows_of
 from apps.wan.tasks import ingest_gateway_samples, ingest_host_samples, ingest_traffic_samples
 from nfvportal.portal.fleet.southbound.sample_rows import Batch
 from nfvportal.portal.web.live.publish import encode

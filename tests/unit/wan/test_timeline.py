@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 import pytest
 from django.db import connection
 
-from apps.wan.models import LinkState, WanLink
-from apps.wan.models.lan import LanSettings
+from apps.wan.lan.portal.models import LanSettings
+from apps.wan.pairs.portal.models import LinkState, WanLink
 from apps.wan.tasks import reconcile
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.inventory.models import Link
@@ -75,7 +75,7 @@ def test_a_provider_that_loses_packets_is_found_although_its_link_fails_briefly(
 
 
 def test_a_busy_gateway_is_named_beside_the_loss(gateway, timeline, monkeypatch):
-    monkeypatch.setattr("apps.wan.agent.telemetry.load._cpu_ticks", lambda: (0, 4 * gateway.now_s))
+    monkeypatch.setattr("apps.wan.history.agent.load._cpu_ticks", lambda: (0, 4 * gateway.now_s))
     gateway.run(240, loss_ratio=0.1)
     gateway.run(120)
     (finding,) = timeline()["findings"]
@@ -104,7 +104,7 @@ def test_the_host_that_fills_the_uplink_is_named_and_the_provider_is_not_blamed(
     gateway, timeline, monkeypatch
 ):
     monkeypatch.setattr(
-        "apps.wan.agent.telemetry.load._cpu_ticks", lambda: (3 * gateway.now_s, 4 * gateway.now_s)
+        "apps.wan.history.agent.load._cpu_ticks", lambda: (3 * gateway.now_s, 4 * gateway.now_s)
     )
     gateway.sample(leases=[["02:00:00:00:00:01", "10.1.1.9", "backup", 40_000]])
     gateway.deliver()

@@ -8,11 +8,11 @@ import struct
 import pytest
 from django.contrib.auth.models import User
 
-from apps.wan.agent.shared.part import GatewayState
-from apps.wan.agent.tools.capture import IPV4, IPV6, headers_of
-from apps.wan.agent.tools.runner import Tools
-from apps.wan.engine.yielding_rate import YieldingRate
-from apps.wan.models.history import ToolRun
+from apps.wan.diagnostics.agent.tools.capture import IPV4, IPV6, headers_of
+from apps.wan.diagnostics.agent.tools.runner import Tools
+from apps.wan.history.portal.models import ToolRun
+from apps.wan.reservations.engine.yielding_rate import YieldingRate
+from apps.wan.shared.agent.part import GatewayState
 from apps.wan.tasks import run_tool
 from nfvportal.agent.capture_permission import captures_set
 from nfvportal.agent.recent_log import RecentLog, recent_lines

@@ -9,11 +9,11 @@ from django.contrib.auth.models import User
 from django.test import Client
 from django.utils import timezone
 
+from apps.wan.diagnostics.portal.models import Diagnosis
 from apps.wan.formats.gateway_spec import CheckRequest, parse_settings
-from apps.wan.models import LinkState, SitePair
-from apps.wan.models.diagnoses import Diagnosis
-from apps.wan.selectors.summaries import pair_summaries
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.models import LinkState, SitePair
+from apps.wan.pairs.portal.summaries import pair_summaries
 from apps.wan.tasks import reconcile_state
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.alarms.models import Alarm

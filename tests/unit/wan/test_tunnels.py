@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec
-from apps.wan.models import SitePair, WanLink
-from apps.wan.selectors import link_data, wan_link_list
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.models import SitePair, WanLink
+from apps.wan.pairs.portal.selectors import link_data, wan_link_list
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Device, DeviceMark, Interface, Link
 from nfvportal.portal.inventory.services import fields_save

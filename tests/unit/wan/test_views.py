@@ -11,8 +11,8 @@ from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
 from apps.wan import overview
-from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
-from apps.wan.selectors import pair_snapshot
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.selectors import pair_snapshot
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.demo.services import lab_links
 from nfvportal.portal.inventory.models import Device, Site

@@ -4,7 +4,7 @@ import time
 
 from django.utils import timezone
 
-from apps.wan.services.tunnels import tunnels_take
+from apps.wan.pairs.portal.tunnels import tunnels_take
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device
 

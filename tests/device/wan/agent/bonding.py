@@ -9,7 +9,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from apps.wan.engine.traffic_classes import CLASSES, OTHER, VOICE
+from apps.wan.qos.engine.traffic_classes import CLASSES, OTHER, VOICE
 from tests.bed.network import Host, ip, on
 from tests.bed.offline_wan import FIBER, HOST, LTE, offline_wan
 from tests.bed.traffic import open_socket

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.links.stall_profiles import StallProfiles
-from apps.wan.engine.silence_habit import SilenceHabit
+from apps.wan.pairs.agent.links.stall_profiles import StallProfiles
+from apps.wan.pairs.engine.silence_habit import SilenceHabit
 from nfvportal.lab.bring_up import require_tools
 from nfvportal.lab.client import LabClient
 from nfvportal.lab.isolation import probe_isolation

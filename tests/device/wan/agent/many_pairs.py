@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from apps.wan.agent.gateway import Gateway
+from apps.wan.gateway.agent.role import Gateway
 from nfvportal.datapath.linux.commands import run_command
 from tests.bed.network import add_machines, at
 from tests.bed.offline import OfflineAgent

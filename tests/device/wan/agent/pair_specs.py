@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from apps.wan.agent.gateway import Gateway
+from apps.wan.gateway.agent.role import Gateway
 from tests.unit.wan.agent.specs import GATEWAY, Context, add_lan, add_wan_wires, changed
 
 Spec = dict[str, Any]

@@ -9,7 +9,7 @@ from unittest import mock
 
 import pytest
 
-from apps.wan.agent.tools import capture
+from apps.wan.diagnostics.agent.tools import capture
 from tests.device.in_namespace import in_namespace
 
 

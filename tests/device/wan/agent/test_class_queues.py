@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.links.replay_ring import ReplayRing
-from apps.wan.agent.qos.queues import TABLE, ClassQueues
-from apps.wan.agent.shared.learned_names import LearnedNames
-from apps.wan.agent.shared.queue_layout import lanes_of, replay_queues
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.pairs.agent.links.replay_ring import ReplayRing
+from apps.wan.qos.agent.queues import TABLE, ClassQueues
+from apps.wan.shared.agent.learned_names import LearnedNames
+from apps.wan.shared.agent.queue_layout import lanes_of, replay_queues
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.htb import HtbClass
 from nfvportal.datapath.linux.netlink import Netlink

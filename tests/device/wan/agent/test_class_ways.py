@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.qos.steering import TABLE, ClassSteering
-from apps.wan.agent.shared.detours import class_detours
-from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.pairs.agent.links.rerouter import Rerouter
+from apps.wan.pairs.engine.map_planner import Move
+from apps.wan.qos.agent.steering import TABLE, ClassSteering
+from apps.wan.shared.agent.detours import class_detours
 from nfvportal.datapath.linux.numbers import DETOUR_RULE
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.copied_packets import datagram, numbers, wire

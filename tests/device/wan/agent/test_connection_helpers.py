@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.connection_helpers.part import HelpersPart
-from apps.wan.agent.forwards.rules import Surroundings, forward_table
-from apps.wan.agent.shared.part import GatewayState
 from apps.wan.formats import lan_spec
 from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.lan_spec import Forward, LanSpec
+from apps.wan.forwards.agent.rules import Surroundings, forward_table
+from apps.wan.lan.agent.connection_helpers.part import HelpersPart
+from apps.wan.shared.agent.part import GatewayState
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.nftables import nft
 from tests.bed.network import HERE, add_machines, attach

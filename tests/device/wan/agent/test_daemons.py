@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.lan.dhcp import DhcpServer
-from apps.wan.agent.standby.vrrp import Vrrp
 from apps.wan.formats.gateway_spec import StandbySpec, parse_pair_spec
+from apps.wan.lan.agent.networks.dhcp import DhcpServer
+from apps.wan.standby.agent.vrrp import Vrrp
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.uplinks import held_addresses
 from tests.device.in_namespace import in_namespace, ip

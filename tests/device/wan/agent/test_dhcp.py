@@ -7,12 +7,12 @@ import socket
 
 import pytest
 
-from apps.wan.agent.lan.dnsmasq import dhcp_lines
-from apps.wan.agent.lan.leases import LeaseFile, parse_leases
-from apps.wan.agent.lan.name_servers import NameServerWatch
-from apps.wan.agent.shared.name_servers import NameServer
-from apps.wan.engine.dhcp_options import check_option
 from apps.wan.formats.lan_spec import Dhcp, Host, LanSpec, Network
+from apps.wan.lan.agent.networks.dnsmasq import dhcp_lines
+from apps.wan.lan.agent.networks.leases import LeaseFile, parse_leases
+from apps.wan.lan.agent.networks.name_servers import NameServerWatch
+from apps.wan.lan.engine.dhcp_options import check_option
+from apps.wan.shared.agent.name_servers import NameServer
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.commands import run_command
 from tests.device.in_namespace import in_namespace

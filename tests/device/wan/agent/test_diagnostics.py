@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.diagnostics import host_checks
-from apps.wan.agent.diagnostics import part as diagnostics
-from apps.wan.agent.diagnostics.link_checks import ObservedLink, check_mtu, check_uplink
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.tunnels import endpoint_names
+from apps.wan.diagnostics.agent.checks import host_checks
+from apps.wan.diagnostics.agent.checks import part as diagnostics
+from apps.wan.diagnostics.agent.checks.link_checks import ObservedLink, check_mtu, check_uplink
 from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.gateway.agent.role import Gateway
+from apps.wan.pairs.agent.tunnels import endpoint_names
 from nfvportal.agent import portal_names
 from tests.bed.network import HERE, add_machines, at, on, wire
 from tests.bed.offline_wan import needs_root_and_wireguard, offline_wan

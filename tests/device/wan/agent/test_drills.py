@@ -2,9 +2,9 @@
 
 import time
 
-from apps.wan.agent.failover_tests.link_cuts import TABLE, LinkCuts
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.pairs.agent.failover_tests.link_cuts import TABLE, LinkCuts
 from nfvportal.datapath.linux.nftables import has_table
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.copied_packets import datagram, numbers, state_of, wire

@@ -8,11 +8,11 @@ import threading
 
 import pytest
 
-from apps.wan.agent import gateway as gateway_module
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.tunnels import endpoint_names
-from apps.wan.agent.tunnels.endpoint_names import EndpointNames
 from apps.wan.formats.gateway_spec import parse_gateway_spec
+from apps.wan.gateway.agent import role as gateway_module
+from apps.wan.gateway.agent.role import Gateway
+from apps.wan.pairs.agent.tunnels import endpoint_names
+from apps.wan.pairs.agent.tunnels.endpoint_names import EndpointNames
 from nfvportal.agent import portal_names
 from tests.bed.network import HERE, add_machines, on, wire
 from tests.bed.offline_wan import needs_root_and_wireguard

@@ -9,8 +9,8 @@ import socket
 import pytest
 
 from apps.mptcp.agent.enforcer import EnforcedVerdict, table_text
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.proxy.interception import listens_at
+from apps.wan.bonding.agent.proxy.interception import listens_at
+from apps.wan.gateway.agent.role import Gateway
 from nfvportal.datapath.linux.nftables import nft
 from nfvportal.datapath.linux.trace_records import Packet
 from nfvportal.datapath.linux.tracer import trace_packet

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.diagnostics.firewall_checks import (
+from apps.wan.diagnostics.agent.checks.firewall_checks import (
     check_forwarding,
     check_proxy,
     legacy_tables,
     nft_tables,
     traffic_of,
 )
-from apps.wan.agent.diagnostics.lan_checks import check_lan
-from apps.wan.engine.diagnosis import Result
+from apps.wan.diagnostics.agent.checks.lan_checks import check_lan
+from apps.wan.diagnostics.engine.diagnosis import Result
 from apps.wan.formats.gateway_spec import GatewaySettings, StandbySpec, parse_pair_spec
 from apps.wan.formats.lan_spec import Dhcp, Forward, LanSpec, Network
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec

@@ -9,9 +9,9 @@ import sys
 
 import pytest
 
-from apps.wan.agent.firewall.part import FirewallPart
-from apps.wan.agent.shared.part import GatewayState
+from apps.wan.firewall.agent.part import FirewallPart
 from apps.wan.formats.gateway_spec import parse_gateway_spec
+from apps.wan.shared.agent.part import GatewayState
 from nfvportal.datapath.linux.nftables import nft
 from tests.bed.network import HERE, add_machines, attach, inside, ip, on
 from tests.bed.offline_wan import (

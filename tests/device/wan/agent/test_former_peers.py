@@ -3,8 +3,8 @@
 import asyncio
 import subprocess
 
-from apps.wan.agent.proxy import former_peers
-from apps.wan.agent.proxy.process import End
+from apps.wan.bonding.agent.proxy import former_peers
+from apps.wan.bonding.agent.proxy.process import End
 from tests.device.in_namespace import in_namespace
 from tests.support.waiting import PATIENCE_S
 

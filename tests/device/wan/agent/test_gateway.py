@@ -6,11 +6,11 @@ from unittest.mock import patch
 
 import pytest
 
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.qos.duplication import PacketDuplication
-from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.gateway.agent.role import Gateway
+from apps.wan.pairs.agent.links.rerouter import Rerouter
+from apps.wan.pairs.engine.map_planner import Move
+from apps.wan.qos.agent.duplication import PacketDuplication
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.sysctls import IPV4
 from tests.device.in_namespace import in_namespace, ip

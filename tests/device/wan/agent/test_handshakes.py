@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from apps.wan.agent.proxy import handshakes as module
-from apps.wan.agent.proxy.handshakes import Handshakes
-from apps.wan.agent.proxy.interception import _delay_rules
-from apps.wan.agent.proxy.relay import Carried
+from apps.wan.bonding.agent.proxy import handshakes as module
+from apps.wan.bonding.agent.proxy.handshakes import Handshakes
+from apps.wan.bonding.agent.proxy.interception import _delay_rules
+from apps.wan.bonding.agent.proxy.relay import Carried
 from nfvportal.datapath.linux.nftables import nft
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S

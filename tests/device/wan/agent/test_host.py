@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.host import Host
-from apps.wan.engine.multipath_switches import HOST_SWITCHES, SENDER_BYTES
+from apps.wan.bonding.agent.host import Host
+from apps.wan.bonding.engine.multipath_switches import HOST_SWITCHES, SENDER_BYTES
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.syscalls import write_sysctls
 from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from apps.wan.agent.internet.rules import TABLE
-from apps.wan.agent.shared.marks import HEADQUARTERS_MARK
+from apps.wan.internet.agent.rules import TABLE
+from apps.wan.shared.agent.marks import HEADQUARTERS_MARK
 from nfvportal.datapath.linux.netfilter import delete_connections
 from tests.bed.faults import cut
 from tests.bed.network import inside, on

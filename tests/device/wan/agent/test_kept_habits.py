@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.links.stall_profiles import StallProfiles
-from apps.wan.engine.silence_habit import BUCKET_COUNT, SilenceHabit
+from apps.wan.gateway.agent.role import Gateway
+from apps.wan.pairs.agent.links.stall_profiles import StallProfiles
+from apps.wan.pairs.engine.silence_habit import BUCKET_COUNT, SilenceHabit
 from tests.device.in_namespace import in_namespace
 from tests.device.wan.agent.pair_specs import at_headquarters, pair, state_of
 from tests.unit.wan.agent.specs import Context, changed

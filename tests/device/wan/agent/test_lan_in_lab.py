@@ -389,7 +389,7 @@ def test_usage_names_hosts_and_destinations(wan, mode):
 
 PREVIEW = """
 import json, sys
-from apps.wan.agent.zones.preview import LanSpec, Site, ended_connections
+from apps.wan.zones.agent.preview import LanSpec, Site, ended_connections
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from nfvportal.common.inputs.records import record
 spec = json.load(open(sys.argv[1]))["wan.gateway"]["spec"]

@@ -1,6 +1,6 @@
 """When a headquarters counts as cut off from its LAN."""
 
-from apps.wan.agent.headquarters.lan_ports import LanPorts
+from apps.wan.pairs.agent.headquarters.lan_ports import LanPorts
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import wait_until
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.gateway import Gateway
 from apps.wan.formats.gateway_spec import MAX_PAIRS
+from apps.wan.gateway.agent.role import Gateway
 from nfvportal.agent.service import OPEN_FILES
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.descriptors import RESERVED_COUNT

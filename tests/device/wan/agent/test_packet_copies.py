@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.qos.duplication import PacketDuplication, numbering, second_links
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.pairs.agent.links.rerouter import Rerouter
+from apps.wan.qos.agent.duplication import PacketDuplication, numbering, second_links
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.copied_packets import datagram, numbers, state_of, wire
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, add_lan, add_wan_wires, changed

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent.links.carried_data import CarriedData, counted_bytes
-from apps.wan.agent.links.replayer import Replayer
-from apps.wan.agent.shared import wireguard
-from apps.wan.agent.tunnels.interfaces import Tunnels
-from apps.wan.engine.map_planner import Move
 from apps.wan.formats.pair_spec import GatewayLink, Tunnel
+from apps.wan.pairs.agent.links.carried_data import CarriedData, counted_bytes
+from apps.wan.pairs.agent.links.replayer import Replayer
+from apps.wan.pairs.agent.tunnels.interfaces import Tunnels
+from apps.wan.pairs.engine.map_planner import Move
+from apps.wan.shared.agent import wireguard
 from nfvportal.datapath.linux.netlink import Link
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.device.wan.agent.replay_wires import Wire, frame, two_links

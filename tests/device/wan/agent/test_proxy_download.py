@@ -22,7 +22,7 @@ PORTS = ("wan1", "wan2")
 GENTLE = (
     "setpriv",
     "--bounding-set=-sys_nice",
-    *with_constants({"apps.wan.agent.gateway.RECONCILE_EVERY_S": 60}),
+    *with_constants({"apps.wan.gateway.agent.role.RECONCILE_EVERY_S": 60}),
 )
 
 

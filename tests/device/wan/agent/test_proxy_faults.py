@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.proxy import part
-from apps.wan.agent.proxy.interception import RULE
+from apps.wan.bonding.agent.proxy import part
+from apps.wan.bonding.agent.proxy.interception import RULE
+from apps.wan.gateway.agent.role import Gateway
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.commands import run_program
 from nfvportal.datapath.linux.nftables import nft

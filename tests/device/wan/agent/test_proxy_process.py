@@ -5,10 +5,10 @@ import socket
 
 import pytest
 
-from apps.wan.agent.proxy import process as proxy_process
-from apps.wan.agent.proxy.handshakes import Handshakes
-from apps.wan.agent.proxy.process import End, Headquarters
-from apps.wan.agent.proxy.relay import Carried
+from apps.wan.bonding.agent.proxy import process as proxy_process
+from apps.wan.bonding.agent.proxy.handshakes import Handshakes
+from apps.wan.bonding.agent.proxy.process import End, Headquarters
+from apps.wan.bonding.agent.proxy.relay import Carried
 from tests.device.in_namespace import in_namespace
 
 END = End(7, "b", "5a" * 32, ("127.78.0.7", 4785), ("10.2.0.1", 4785), ("10.1.0.0/16",))

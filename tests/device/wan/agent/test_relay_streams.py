@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from apps.wan.agent.proxy import relay
-from apps.wan.agent.proxy.relay import CHUNK_BYTES, IPPROTO_MPTCP, Carried, open_socket, read_exactly
+from apps.wan.bonding.agent.proxy import relay
+from apps.wan.bonding.agent.proxy.relay import CHUNK_BYTES, IPPROTO_MPTCP, Carried, open_socket, read_exactly
 from tests.device.in_namespace import in_namespace, ip
 from tests.support.waiting import PATIENCE_S
 

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from apps.wan.agent import gateway, host
+from apps.wan.bonding.agent import host
+from apps.wan.gateway.agent import role as gateway
 from nfvportal.datapath.linux import kernel_watch
 from nfvportal.datapath.linux.kernel_watch import KernelWatch
 from nfvportal.datapath.linux.netlink import ROUTE_UNREACHABLE, Route, Rule

@@ -11,14 +11,14 @@ from typing import Literal
 
 import pytest
 
-from apps.wan.agent.links import hedger, replay_ring, replayer
-from apps.wan.agent.links.hedger import Hedger
-from apps.wan.agent.links.replay_ring import ReplayRing
-from apps.wan.agent.links.replayer import QUEUE_S, Replayer, neighbours
-from apps.wan.engine.hedging import Hedge
-from apps.wan.engine.map_planner import Move
-from apps.wan.engine.packet_repair import as_on_wire
-from apps.wan.engine.unacknowledged import LAYOUTS, data_of
+from apps.wan.pairs.agent.links import hedger, replay_ring, replayer
+from apps.wan.pairs.agent.links.hedger import Hedger
+from apps.wan.pairs.agent.links.replay_ring import ReplayRing
+from apps.wan.pairs.agent.links.replayer import QUEUE_S, Replayer, neighbours
+from apps.wan.pairs.engine.hedging import Hedge
+from apps.wan.pairs.engine.map_planner import Move
+from apps.wan.pairs.engine.packet_repair import as_on_wire
+from apps.wan.pairs.engine.unacknowledged import LAYOUTS, data_of
 from tests.device.in_namespace import in_namespace, ip
 from tests.device.wan.agent.replay_wires import RATE_BPS, UDP, Wire, frame, two_links
 from tests.support.waiting import wait_until

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from apps.wan.agent.links.rerouter import Rerouter
-from apps.wan.agent.links.site_routes import routes_of
-from apps.wan.agent.shared.marks import id_of
-from apps.wan.engine.map_planner import Move
 from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.pairs.agent.links.rerouter import Rerouter
+from apps.wan.pairs.agent.links.site_routes import routes_of
+from apps.wan.pairs.engine.map_planner import Move
+from apps.wan.shared.agent.marks import id_of
 from nfvportal.datapath.linux.netlink import Netlink
 from tests.device.in_namespace import in_namespace, ip, ip_json
 from tests.unit.wan.agent.specs import GATEWAY, add_lan, add_wan_wires, changed, leaves_by

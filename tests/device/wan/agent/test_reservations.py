@@ -9,8 +9,8 @@ from ipaddress import ip_address
 
 import pytest
 
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.links.replay_ring import ReplayRing
+from apps.wan.gateway.agent.role import Gateway
+from apps.wan.pairs.agent.links.replay_ring import ReplayRing
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
 from tests.bed.offline_wan import needs_root_and_wireguard, offline_wan

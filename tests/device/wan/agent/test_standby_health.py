@@ -1,8 +1,8 @@
 """Which of two gateways ranks higher."""
 
-from apps.wan.agent.standby import health
-from apps.wan.agent.standby.health import AGENT_SCORE, UPLINK_SCORES, Uplink, UplinkHealth
-from apps.wan.agent.standby.vrrp import BASE_PRIORITY
+from apps.wan.standby.agent import health
+from apps.wan.standby.agent.health import AGENT_SCORE, UPLINK_SCORES, Uplink, UplinkHealth
+from apps.wan.standby.agent.vrrp import BASE_PRIORITY
 from tests.device.in_namespace import in_namespace, ip
 
 HOLD_DOWN_S = 12

@@ -9,12 +9,12 @@ from ipaddress import ip_address
 
 import pytest
 
-from apps.wan.agent.links.replayer import Replayer
-from apps.wan.agent.links.rerouter import Reconciled, Rerouter
-from apps.wan.agent.qos.steering import ClassSteering
-from apps.wan.agent.subflows.observer import Subflows
-from apps.wan.engine.map_planner import Move
+from apps.wan.bonding.agent.subflows.observer import Subflows
 from apps.wan.formats.gateway_spec import parse_pair_spec
+from apps.wan.pairs.agent.links.replayer import Replayer
+from apps.wan.pairs.agent.links.rerouter import Reconciled, Rerouter
+from apps.wan.pairs.engine.map_planner import Move
+from apps.wan.qos.agent.steering import ClassSteering
 from nfvportal.datapath.linux.nftables import nft
 from nfvportal.datapath.linux.sysctls import forward_ipv6
 from tests.device.in_namespace import add_wire, in_namespace, ip, ip_json

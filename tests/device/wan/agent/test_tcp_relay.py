@@ -8,8 +8,15 @@ from unittest.mock import patch
 
 import pytest
 
-from apps.wan.agent.proxy import relay as tcp_relay
-from apps.wan.agent.proxy.relay import IPPROTO_MPTCP, Carried, Spare, connect_as, open_socket, read_exactly
+from apps.wan.bonding.agent.proxy import relay as tcp_relay
+from apps.wan.bonding.agent.proxy.relay import (
+    IPPROTO_MPTCP,
+    Carried,
+    Spare,
+    connect_as,
+    open_socket,
+    read_exactly,
+)
 from nfvportal.datapath.linux.capabilities import adds_send_buffers
 from tests.device.in_namespace import add_wire, in_namespace, ip
 from tests.support.waiting import PATIENCE_S

@@ -6,8 +6,8 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from apps.wan.agent.gateway import Gateway
-from apps.wan.agent.shared import wireguard
+from apps.wan.gateway.agent.role import Gateway
+from apps.wan.shared.agent import wireguard
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux import daemons, detached
 from nfvportal.datapath.linux.commands import CommandTimeoutError

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from apps.wan.agent.internet.rules import TABLE, Exits, Networks, branch_rules, headquarters_rules
 from apps.wan.formats.pair_spec import InternetPolicy
+from apps.wan.internet.agent.rules import TABLE, Exits, Networks, branch_rules, headquarters_rules
 from nfvportal.datapath.linux.nftables import NftTable
 from tests.device.in_namespace import add_wire, in_namespace, ip
 

@@ -5,7 +5,7 @@ import pytest
 from apps.chains.engine.nfs.registry import make_nf
 from apps.chains.formats.definition import definition_parse, settings_check
 from apps.chains.formats.named_params import SURICATA, networks_named, resolved_params
-from apps.wan.engine.zones import parse_rule
+from apps.wan.zones.engine.rules import parse_rule
 from nfvportal.common.errors import InvalidInputError
 
 NETWORKS = {"guests": ["10.1.0.0/24", "fd00:1::/64"], "staff": ["10.2.0.0/24", "fd00:2::/64"]}

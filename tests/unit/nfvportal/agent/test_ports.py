@@ -4,7 +4,7 @@ import asyncio
 from unittest.mock import patch
 
 from apps.chains.agent.classifier.role import Classifier
-from apps.wan.agent.gateway import Gateway
+from apps.wan.gateway.agent.role import Gateway
 from nfvportal.agent.ports import RoutedPort, ports_of
 from tests.unit.wan.agent.specs import GATEWAY, Context
 

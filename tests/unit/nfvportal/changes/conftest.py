@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.models.lan import ZonePolicy
+from apps.wan.lan.portal.models import ZonePolicy
 from tests.support.configuration import apply
 from tests.unit.wan.shop_lan import (
     admin,  # noqa: F401

@@ -7,7 +7,7 @@ import pytest
 from django.contrib.auth.models import User
 
 from apps.cluster.models import Cluster
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.common.inputs.table_writer import write_csv
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.config.entries import stored_data

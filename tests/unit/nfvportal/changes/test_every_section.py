@@ -10,7 +10,7 @@ import pytest
 from django.contrib.auth.models import User
 from django.urls import resolve
 
-from apps.wan.models.lan import LanNetwork
+from apps.wan.lan.portal.models import LanNetwork
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.config.changes.edits import edits_apply, row_by_key
 from nfvportal.portal.config.changes.fields import label_of

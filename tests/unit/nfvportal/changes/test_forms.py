@@ -8,8 +8,8 @@ from django.contrib.auth.models import User
 from django.db import connection, transaction
 from django.test import Client
 
-from apps.wan.models import SitePair
-from apps.wan.models.lan import LanNetwork
+from apps.wan.lan.portal.models import LanNetwork
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.config.changes import edits
 from nfvportal.portal.config.models import ChangeSet
 from nfvportal.portal.config.section import object_url

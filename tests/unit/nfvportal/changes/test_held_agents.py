@@ -6,7 +6,7 @@ from apps.chains.seeds import catalogue_seed
 from apps.chains.services.deployment_requests import deployment_request, requests_advance
 from apps.chains.services.deployments import plan_check, removal_begin
 from apps.chains.services.losses import NOT_ATTACHED, attachments_check
-from apps.wan.models.lan import LanNetwork
+from apps.wan.lan.portal.models import LanNetwork
 from nfvportal import __version__
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm

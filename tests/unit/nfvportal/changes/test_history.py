@@ -4,7 +4,7 @@ import pytest
 from django.contrib.auth.models import User
 from django.db.models import F
 
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.config.changes import revert
 from nfvportal.portal.config.changes.tasks import settle
 from nfvportal.portal.config.models import ChangeSet

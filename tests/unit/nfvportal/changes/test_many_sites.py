@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from django.db.models import F
 
-from apps.wan.models.lan import LanNetwork, LanSettings
+from apps.wan.lan.portal.models import LanNetwork, LanSettings
 from nfvportal.common import wire
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.config.changes import bulk, rollout

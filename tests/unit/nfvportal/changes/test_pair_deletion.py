@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.config.section import SystemActor, section_named
 
 

@@ -9,8 +9,8 @@ from apps.chains.models import AttachmentPoint, Chain, ChainDrop, DeploymentRequ
 from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import missing_preparation
 from apps.chains.services.telemetry import server_samples_ingest
-from apps.wan.models.history import DeniedConnection, LanHost
-from apps.wan.models.lan import LanSettings
+from apps.wan.history.portal.models import DeniedConnection, LanHost
+from apps.wan.lan.portal.models import LanSettings
 from nfvportal.portal.config.models import ChangeSet
 from nfvportal.portal.inventory.models import Device, Site
 from tests.support.chains import agent_event, devices_answer, server_columns

@@ -8,7 +8,7 @@ from apps.chains.models import Chain, DeploymentRequest, Plan
 from apps.chains.seeds import catalogue_seed
 from apps.chains.services import deployments
 from apps.chains.specs import classifier_spec
-from apps.wan.models.lan import LanSettings
+from apps.wan.lan.portal.models import LanSettings
 from nfvportal.portal.alarms.selectors import alarm_data
 from nfvportal.portal.config.models import AppliedSafeValues, ChangeSet
 from nfvportal.portal.config.upgrade.selectors import undecided_alarms

@@ -6,9 +6,10 @@ import pytest
 from django.test import Client
 from django.utils import timezone
 
-from apps.wan.models import Standby, TunnelEnd, WanLink
-from apps.wan.services.reactions import gateway_events_record
-from apps.wan.specs.gateway import gateway_spec
+from apps.wan.gateway.portal.reactions import gateway_events_record
+from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.models import TunnelEnd, WanLink
+from apps.wan.standby.portal.models import Standby
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.config.services import config_export
 from nfvportal.portal.events.models import Event

@@ -4,7 +4,7 @@ import pytest
 from rest_framework import serializers
 
 from apps.slices.formats.request import request_parse, single_matches
-from apps.wan.engine.reservation_spec import parse_matches
+from apps.wan.reservations.engine.matches import parse_matches
 from nfvportal.portal.config.services import config_diff
 from nfvportal.portal.web.rest.strict import StrictSerializer
 from tests.support.configuration import apply, exported

@@ -9,7 +9,7 @@ import pytest
 from apps.chains.models import Chain, DeploymentRequest, RuleSet, ServerReport
 from apps.chains.selectors.readiness import missing_preparation
 from apps.chains.services.telemetry import server_samples_ingest
-from apps.wan.services.lan_hosts import host_reports_ingest
+from apps.wan.lan.portal.host_records import host_reports_ingest
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.lists.catalogue import PUBLIC_LISTS

@@ -22,8 +22,8 @@ from apps.cluster.models import Cluster
 from apps.cluster.services.readings import IN_LAB, clusters_read
 from apps.mptcp.models import Sensor
 from apps.mptcp.specs import traffic_spec as mptcp_traffic_spec
-from apps.wan.models import SitePair
-from apps.wan.services.pairs import pair_delete
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.services import pair_delete
 from nfvportal.lab.traffic.flows import parse_endpoints, parse_flows
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.alarms.models import Alarm

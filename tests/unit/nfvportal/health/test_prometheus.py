@@ -10,7 +10,7 @@ import pytest
 from django.utils import timezone
 from prometheus_client import generate_latest
 
-from apps.wan.models import LinkLatest, LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, SitePair, WanLink
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.runtime.health.metrics import network_families, network_metrics
 from tests import CHECKOUT

@@ -5,7 +5,7 @@ import pytest
 from apps.chains.agent.classifier.attachment.spec import parse_attachment
 from apps.chains.formats.device_spec import ApplianceSpec
 from apps.mptcp.agent.sensor import parse_sensor_spec
-from apps.wan.agent.host import parse_host_spec
+from apps.wan.bonding.agent.host import parse_host_spec
 from apps.wan.formats.host_settings import host_settings
 from apps.wan.formats.pair_spec import Tunnel
 from nfvportal.common.errors import InvalidInputError

@@ -10,7 +10,7 @@ from django.test import Client
 from django.utils.html import escape
 
 from apps.cluster.models import Cluster, ClusterMember
-from apps.wan.models import MapEpoch, SitePair
+from apps.wan.pairs.portal.models import MapEpoch, SitePair
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.desired_states import marked_reconcile

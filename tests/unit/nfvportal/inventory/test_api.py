@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from django.test import Client
 
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.inventory.desired_states import desired_state_applied, device_reconcile
 from nfvportal.portal.inventory.models import Device, Link, Site
 from nfvportal.portal.inventory.services import device_authenticate

@@ -8,7 +8,7 @@ import pytest
 from django.test import Client
 from django.utils import timezone
 
-from apps.wan.models import SitePair
+from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.fleet.device_status import device_lines
 from nfvportal.portal.inventory.desired import spec_summary
 from nfvportal.portal.inventory.desired_states import (

@@ -11,7 +11,8 @@ from django.utils import timezone
 from apps.chains.models import HopLatest, LatencySample
 from apps.chains.seeds import catalogue_seed
 from apps.cluster.models import Cluster, Protection
-from apps.wan.models import LinkLatest, Standby, WanLink
+from apps.wan.pairs.portal.models import LinkLatest, WanLink
+from apps.wan.standby.portal.models import Standby
 from nfvportal.celery import app
 from nfvportal.plugins import AppManifest, EventType
 from nfvportal.plugins.registry import registry

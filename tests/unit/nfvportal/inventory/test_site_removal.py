@@ -14,7 +14,9 @@ from apps.cluster.services.deployments import deployment_create
 from apps.mptcp.models import Collector, Connection, Sensor, Verdict
 from apps.slices.models import Slice
 from apps.slices.services.assurance import slices_assure
-from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, Standby
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.standby.portal.models import Standby
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.alarms.models import Alarm

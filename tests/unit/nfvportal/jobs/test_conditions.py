@@ -7,7 +7,7 @@ from django.apps import apps
 from django.db import models, transaction
 from django.utils import timezone
 
-from apps.wan.services.announcements import topic_of
+from apps.wan.pairs.portal.announcements import topic_of
 from nfvportal.plugins import Periodic
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.events.bulk_reactions import BULK

@@ -18,13 +18,16 @@ from apps.cluster.services.repairs import repair_allow
 from apps.mptcp.services.collectors import collector_set
 from apps.mptcp.services.sensors import sensor_set
 from apps.mptcp.services.webhooks import subscription_create
-from apps.wan.models import BgpNeighbour, GatewayRouting, SitePair, Standby, lan
-from apps.wan.services.branches import Uplink, branch_add
-from apps.wan.services.headquarters import headquarters_add
-from apps.wan.services.lan import lan_save
-from apps.wan.services.pairs import Subnet, pair_fields_save, pair_save
-from apps.wan.services.routing import neighbour_save, routing_save
-from apps.wan.services.standbys import standby_add
+from apps.wan.lan.portal import models as lan
+from apps.wan.lan.portal.services import lan_save
+from apps.wan.pairs.portal.branches import Uplink, branch_add
+from apps.wan.pairs.portal.headquarters import headquarters_add
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.services import Subnet, pair_fields_save, pair_save
+from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.services import neighbour_save, routing_save
+from apps.wan.standby.portal.models import Standby
+from apps.wan.standby.portal.services import standby_add
 from nfvportal.portal.inventory.models import Device, Link, Site
 from nfvportal.portal.inventory.services import entity_save
 from nfvportal.portal.lists.models import BlockList

@@ -11,7 +11,7 @@ from django.core.management import CommandError, call_command
 from django.db import OperationalError, connection
 from django.db.migrations.recorder import MigrationRecorder
 
-from apps.wan.services.samples import BIN_COLUMNS, PARTITIONED, partitions_make, samples_copy
+from apps.wan.history.portal.samples import BIN_COLUMNS, PARTITIONED, partitions_make, samples_copy
 from nfvportal import __version__
 from nfvportal.environment.paths import Paths
 from nfvportal.portal.inventory.models import Site

@@ -7,7 +7,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from apps.wan.agent.gateway import Gateway
+from apps.wan.gateway.agent.role import Gateway
 from tests.device.in_namespace import add_wire, ip, ip_json
 
 GATEWAY: dict[str, Any] = {

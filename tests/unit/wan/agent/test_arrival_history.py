@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from apps.wan.agent.links.arrival_history import AROUND_S, BIN_S, INTERFACES_MAX, ArrivalHistory
+from apps.wan.pairs.agent.links.arrival_history import AROUND_S, BIN_S, INTERFACES_MAX, ArrivalHistory
 
 BYTES_A_S = 1_000_000
 CUT_S, STALL_S = 10.0, 0.1

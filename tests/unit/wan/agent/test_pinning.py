@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from apps.wan.agent.proxy import pinning
-from apps.wan.agent.proxy.pinning import LEAST_BYTES, Pin, Start
+from apps.wan.bonding.agent.proxy import pinning
+from apps.wan.bonding.agent.proxy.pinning import LEAST_BYTES, Pin, Start
 
 
 @pytest.mark.parametrize("later", [Start(7, 0.0), Start(8, inf)], ids=["bonding pays", "another is best"])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.agent.links.replay_ring import KEEP_S, MIN_BLOCKS, block_count
+from apps.wan.pairs.agent.links.replay_ring import KEEP_S, MIN_BLOCKS, block_count
 from nfvportal.datapath.plane.packet_ring import BLOCK_BYTES
 
 

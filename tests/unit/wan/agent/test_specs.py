@@ -7,7 +7,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.agent.host import parse_host_spec
+from apps.wan.bonding.agent.host import parse_host_spec
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_pair_spec, parse_settings
 from nfvportal.common.errors import InvalidInputError
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY, HOST, PROXY, changed

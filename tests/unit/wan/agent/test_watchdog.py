@@ -3,8 +3,8 @@
 import os
 import subprocess
 
-from apps.wan.agent.standby.watchdog import Watchdog
 from apps.wan.formats.gateway_spec import GatewaySettings, StandbySpec
+from apps.wan.standby.agent.watchdog import Watchdog
 from nfvportal.agent.standby import start_marker
 
 

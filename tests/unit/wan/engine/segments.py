@@ -2,7 +2,7 @@
 
 import struct
 
-from apps.wan.engine.unacknowledged import LAYOUTS
+from apps.wan.pairs.engine.unacknowledged import LAYOUTS
 
 
 def segment(version: int, source: int, target: int, number: int, size: int = 0, flags: int = 0x10) -> bytes:

@@ -3,7 +3,7 @@
 from collections import deque
 from dataclasses import dataclass, field
 
-from apps.wan.engine.rate_control import STEP_S, RateControl
+from apps.wan.uplinks.engine.rate_control import STEP_S, RateControl
 
 TICK_S, FEEDBACK_TICKS = 0.01, 3
 

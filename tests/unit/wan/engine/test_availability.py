@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.wan.engine.availability import Span, availability
+from apps.wan.history.engine.availability import Span, availability
 
 SPANS = st.lists(st.tuples(st.integers(-5, 45), st.integers(-5, 45)).map(lambda span: (min(span), max(span))))
 

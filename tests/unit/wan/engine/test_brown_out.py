@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from apps.wan.engine.brown_out import DWELL_S, BrownOuts, LossyPath, prospect, worth_using
+from apps.wan.pairs.engine.brown_out import DWELL_S, BrownOuts, LossyPath, prospect, worth_using
 
 few = settings(max_examples=30, deadline=None)  # small worlds: more find nothing new
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.engine.bulk_sending import MEMORY_S, BulkSending
+from apps.wan.pairs.engine.bulk_sending import MEMORY_S, BulkSending
 
 
 def verdicts(seconds_bps: list[tuple[float, float]]) -> list[bool]:

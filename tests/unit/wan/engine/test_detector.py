@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from apps.wan.engine.bulk_sending import Bulk
-from apps.wan.engine.detector import Action, Detector, DetectorConfig, LinkDown, LinkUp
-from apps.wan.engine.hearing import AllSilent, HearingAgain
+from apps.wan.pairs.engine.bulk_sending import Bulk
+from apps.wan.pairs.engine.detector import Action, Detector, DetectorConfig, LinkDown, LinkUp
+from apps.wan.pairs.engine.hearing import AllSilent, HearingAgain
 from nfvportal.common.probe_exchange import ProbeHeard
 
 INTERVAL_S = 0.01

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
-from apps.wan.engine.detector import DetectorConfig, LinkUp
-from apps.wan.engine.hearing import AllSilent, HearingAgain
-from apps.wan.engine.watched_link import SLOWER_FOR_S
+from apps.wan.pairs.engine.detector import DetectorConfig, LinkUp
+from apps.wan.pairs.engine.hearing import AllSilent, HearingAgain
+from apps.wan.pairs.engine.watched_link import SLOWER_FOR_S
 from tests.support.examples import examples
 from tests.unit.wan.engine.two_gateways import (
     OFFSET_S,

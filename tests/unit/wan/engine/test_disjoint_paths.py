@@ -3,9 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.wan.engine.disjoint_paths import Demand, plan_routes
-from apps.wan.engine.subflow_packets import Flow, SubflowPacket, parse_packet
-from apps.wan.engine.subflow_table import CLOSING_S, IDLE_S, MAX_SIBLINGS, MAX_SUBFLOWS, SubflowTable
+from apps.wan.bonding.engine.disjoint_paths import Demand, plan_routes
+from apps.wan.bonding.engine.subflow_packets import Flow, SubflowPacket, parse_packet
+from apps.wan.bonding.engine.subflow_table import CLOSING_S, IDLE_S, MAX_SIBLINGS, MAX_SUBFLOWS, SubflowTable
 
 RATES = {"fiber": 50, "dsl": 20, "lte": 10, "satellite": 10}
 HOME = dict(enumerate(RATES, 1))

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from apps.wan.engine.failover_cost import FailoverCost, failover_cost
+from apps.wan.pairs.engine.failover_cost import FailoverCost, failover_cost
 
 few = settings(max_examples=30, deadline=None)  # small worlds: more find nothing new
 

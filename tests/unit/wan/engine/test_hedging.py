@@ -8,10 +8,18 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from apps.wan.engine.hedging import AGAIN_S, BURST_S, RATE_SHARE, STALE_S, Hedge, Outstanding, hedged_links
-from apps.wan.engine.packet_repair import PIECE_BYTES, as_on_wire, stamps_of
-from apps.wan.engine.silence_habit import LEARNED_COUNT, SilenceHabit
-from apps.wan.engine.unacknowledged import LAYOUTS
+from apps.wan.pairs.engine.hedging import (
+    AGAIN_S,
+    BURST_S,
+    RATE_SHARE,
+    STALE_S,
+    Hedge,
+    Outstanding,
+    hedged_links,
+)
+from apps.wan.pairs.engine.packet_repair import PIECE_BYTES, as_on_wire, stamps_of
+from apps.wan.pairs.engine.silence_habit import LEARNED_COUNT, SilenceHabit
+from apps.wan.pairs.engine.unacknowledged import LAYOUTS
 from tests.unit.wan.engine.segments import data_ack, left_to_the_card, segment, with_options, with_stamps
 
 FAST = Hedge("fiber", 10**15, 1.0)

@@ -4,16 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from apps.wan.agent.reservations.routes import ReservationRoutes
-from apps.wan.agent.shared.offers import offers_of
-from apps.wan.agent.shared.part import GatewayState, LinkHealth
-from apps.wan.engine.brown_out import BrownOuts
-from apps.wan.engine.link_condition import LinkCondition, Thresholds
-from apps.wan.engine.link_meter import LinkMeters
-from apps.wan.engine.reservations import Rates
 from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.formats.link_feedback import LinkFeedback, decode_feedback, encode_feedback, with_avoided
 from apps.wan.formats.pair_spec import ReservationSpec
+from apps.wan.pairs.engine.brown_out import BrownOuts
+from apps.wan.reservations.agent.routes import ReservationRoutes
+from apps.wan.reservations.engine.grants import Rates
+from apps.wan.shared.agent.offers import offers_of
+from apps.wan.shared.agent.part import GatewayState, LinkHealth
+from apps.wan.uplinks.engine.link_condition import LinkCondition, Thresholds
+from apps.wan.uplinks.engine.link_meter import LinkMeters
 from nfvportal.common.probe_codec import MAX_LINKS, MAX_NOTE_BYTES
 from nfvportal.common.probe_exchange import ProbeExchange, ProbeHeard, Start
 from tests.unit.wan.agent.specs import CLASSES, GATEWAY

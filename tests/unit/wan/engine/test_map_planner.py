@@ -8,7 +8,15 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from apps.wan.engine.map_planner import LinkWeight, MapPlan, Move, Usable, plan_home, plan_map, plan_pair
+from apps.wan.pairs.engine.map_planner import (
+    LinkWeight,
+    MapPlan,
+    Move,
+    Usable,
+    plan_home,
+    plan_map,
+    plan_pair,
+)
 
 few = settings(max_examples=30, deadline=None)  # small worlds: more find nothing new
 

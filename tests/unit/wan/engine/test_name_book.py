@@ -5,7 +5,7 @@ from ipaddress import ip_address
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.wan.engine.name_book import KEPT_S, MAX_ADDRESSES, NameBook
+from apps.wan.qos.engine.name_book import KEPT_S, MAX_ADDRESSES, NameBook
 from tests.unit.wan.engine.dns_responses import answer
 
 

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.wan.engine.packet_repair import PIECE_BYTES, as_on_wire, stamped, stamps_of
-from apps.wan.engine.unacknowledged import LAYOUTS, data_of
+from apps.wan.pairs.engine.packet_repair import PIECE_BYTES, as_on_wire, stamped, stamps_of
+from apps.wan.pairs.engine.unacknowledged import LAYOUTS, data_of
 from tests.unit.wan.engine.segments import TCP_BYTES, left_to_the_card, pseudo_header, segment, summed
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.engine.pair_verdict import PAIR_STATES, ToldLink, pair_verdict
+from apps.wan.pairs.engine.pair_verdict import PAIR_STATES, ToldLink, pair_verdict
 
 ENDS = ("b1-gw", "hq-gw")
 

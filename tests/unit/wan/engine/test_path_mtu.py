@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.engine.path_mtu import PathMtu
+from apps.wan.pairs.engine.path_mtu import PathMtu
 from nfvportal.common.probe_codec import HEADER_BYTES, PROBE_BYTES
 from nfvportal.common.probe_exchange import ProbeExchange, Start
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from apps.wan.engine.detector import DetectorConfig
-from apps.wan.engine.probe_pace import IDLE_STEPS_S, idle_detection_s, idle_interval_s, probing_gb
+from apps.wan.pairs.engine.detector import DetectorConfig
+from apps.wan.pairs.engine.probe_pace import IDLE_STEPS_S, idle_detection_s, idle_interval_s, probing_gb
 from tests.unit.wan.engine.two_gateways import Cut, Lives, Restart, World, simulate
 
 CONFIG = DetectorConfig(hold_base_s=0.2, hold_max_s=1.0)

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from apps.wan.engine.provider_mtu import ProviderMtu
-from apps.wan.engine.reachability import RESTART_S, Reachability, Standing
+from apps.wan.pairs.engine.reachability import RESTART_S, Reachability, Standing
+from apps.wan.uplinks.engine.provider_mtu import ProviderMtu
 
 
 def standings(hearing, replies=lambda at_s: False, until_s=200):

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from apps.wan.engine.provider_health import TICK_S, Provider, evaluate
+from apps.wan.uplinks.engine.provider_health import TICK_S, Provider, evaluate
 
 
 class Site:

@@ -2,10 +2,10 @@
 
 import pytest
 
-from apps.wan.engine.link_condition import LinkCondition
-from apps.wan.engine.link_shares import Offer, flow_shares, transfer_start
-from apps.wan.engine.provider_health import Provider, evaluate, is_equal
-from apps.wan.engine.provider_quality import ProviderQuality
+from apps.wan.bonding.engine.link_shares import Offer, flow_shares, transfer_start
+from apps.wan.uplinks.engine.link_condition import LinkCondition
+from apps.wan.uplinks.engine.provider_health import Provider, evaluate, is_equal
+from apps.wan.uplinks.engine.provider_quality import ProviderQuality
 
 CLEAN, LOSSY = LinkCondition("up", 20), LinkCondition("up", 20, loss_ratio=0.05)
 FIBRE, DSL, FAR = Offer("fibre", 30e6, 20), Offer("dsl", 10e6, 30), Offer("far", 10e6, 150)

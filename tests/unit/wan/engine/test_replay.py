@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from apps.wan.engine.detector import LinkDown
+from apps.wan.pairs.engine.detector import LinkDown
 from tests.benchmarks import wan_multipath
 from tests.benchmarks.wan_multipath import delivered_packets
 from tests.benchmarks.wan_recordings import PACKET_BYTES, Direction, Times, recorded, steady

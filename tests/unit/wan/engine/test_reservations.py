@@ -6,8 +6,8 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.wan.engine.delay_histogram import bucket_of, merged, percentile_ms
-from apps.wan.engine.reservations import Demand, Rates, allocate
+from apps.wan.reservations.engine.delay_histogram import bucket_of, merged, percentile_ms
+from apps.wan.reservations.engine.grants import Demand, Rates, allocate
 
 LINKS = {"x": Rates(10, 20), "y": Rates(10, 10), "z": Rates(5, 5)}
 link_lists = st.lists(st.sampled_from(sorted(LINKS)), unique=True).map(tuple)

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from apps.wan.engine.silence_habit import (
+from apps.wan.pairs.engine.silence_habit import (
     BUCKET_COUNT,
     FAILURE_EVERY_S,
     FAILURE_S,

@@ -6,8 +6,8 @@ from itertools import combinations, product
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.wan.engine.route_policy import Announcement, review
-from apps.wan.engine.site_prefixes import summarise
+from apps.wan.routing.engine.route_policy import Announcement, review
+from apps.wan.shared.engine.site_prefixes import summarise
 
 PREFIXES = st.lists(
     st.builds(

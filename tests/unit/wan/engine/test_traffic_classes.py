@@ -2,7 +2,7 @@
 
 import pytest
 
-from apps.wan.engine.traffic_classes import CLASSES, HIGHEST, parse_match, ranges_of
+from apps.wan.qos.engine.traffic_classes import CLASSES, HIGHEST, parse_match, ranges_of
 from nfvportal.common.errors import InvalidInputError
 
 

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from apps.wan.engine.unacknowledged import HEAD_BYTES, Acknowledged, delivered
+from apps.wan.pairs.engine.unacknowledged import HEAD_BYTES, Acknowledged, delivered
 from tests.unit.wan.engine.segments import data_ack, segment, with_options
 
 

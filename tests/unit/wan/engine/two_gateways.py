@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
-from apps.wan.engine.detector import Action, DataReceived, Detector, DetectorConfig, LinkDown
+from apps.wan.pairs.engine.detector import Action, DataReceived, Detector, DetectorConfig, LinkDown
 from nfvportal.common.probe_exchange import ProbeExchange, Start
 
 STEP_S = 0.001

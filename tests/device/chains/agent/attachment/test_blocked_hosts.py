@@ -6,7 +6,7 @@ import select
 
 import pytest
 
-from apps.wan.agent.gateway import Gateway
+from apps.wan.gateway.agent.role import Gateway
 from tests.bed.inline import ROUTER, SERVER, running_box, socket_to
 from tests.bed.network import ip
 from tests.device.chains.agent.attachment.inline_chain import NAT, PUBLIC

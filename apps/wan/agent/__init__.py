@@ -1,1 +1,0 @@
-"""Roles that run on gateways and hosts."""

@@ -1,0 +1,1 @@
+"""``bonding``: what runs on the device."""

@@ -1,0 +1,1 @@
+"""``bonding``: decisions without clock, socket or database."""

@@ -1,0 +1,1 @@
+"""``bonding``: models, services and pages."""

@@ -1,1 +1,0 @@
-"""Configuration sections, from which the edit pages follow too."""

@@ -1,0 +1,1 @@
+"""Checks, tools, and the explanation of a packet."""

@@ -1,0 +1,1 @@
+"""``diagnostics``: what runs on the device."""

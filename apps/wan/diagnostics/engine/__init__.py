@@ -1,0 +1,1 @@
+"""``diagnostics``: decisions without clock, socket or database."""

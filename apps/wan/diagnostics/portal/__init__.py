@@ -1,0 +1,1 @@
+"""``diagnostics``: models, services and pages."""

@@ -1,1 +1,0 @@
-"""Pure decisions of ``wan``: no clock, no socket, no framework."""

@@ -1,0 +1,1 @@
+"""``firewall``: models, services and pages."""

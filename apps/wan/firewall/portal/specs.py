@@ -1,0 +1,117 @@
+"""The part of a gateway's spec that configures its firewall."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from apps.wan.formats.firewall_spec import FirewallSpec
+from apps.wan.formats.pair_spec import MAX_ROUTED
+from apps.wan.internet.engine.policy import MODES, PRIVATE, parse_inbound
+from apps.wan.internet.portal.specs import is_internet_link
+from apps.wan.lan.portal.models import KeptFirewall, LanSettings
+from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, prefix_overlaps
+from apps.wan.routing.portal.models import BgpNeighbour
+from apps.wan.routing.portal.specs import RoutingSpecs
+from apps.wan.shared.engine.site_prefixes import containing, is_default_route
+
+
+def is_managed(pairs: Iterable[SitePair]) -> bool:
+    """Whether a branch with these pairs has managed Internet access, which also filters the gateway's own ports."""
+    return any(pair.internet_access in MODES for pair in pairs)
+
+
+def pair_exceptions(pairs: Collection[SitePair]) -> list[str]:
+    """Return the inbound exceptions that a branch has from its site pairs: the managed ones, if there are any."""
+    managed = [pair for pair in pairs if pair.internet_access in MODES]
+    found = [each for pair in managed or pairs for each in pair.internet_inbound]
+    found += ["tcp:22" for pair in managed if pair.internet_allows_ssh]
+    return list(dict.fromkeys(found))
+
+
+def inherited_firewall(
+    gateway_id: int, pairs: Collection[SitePair], kept: KeptFirewall | None
+) -> tuple[list[str], bool]:
+    """Return a gateway's exceptions from its pairs, or from its last ones, and whether its own ports are closed."""
+    if kept and not pairs:
+        return kept.inbound, kept.closes_ports
+    own = [pair for pair in pairs if pair.gateway_a_id == gateway_id]
+    return pair_exceptions(own), is_managed(own)
+
+
+def _still_lost(networks: Collection[str], served: Iterable[SitePair], inbound: Iterable[str]) -> list[str]:
+    """Return the former networks of branches that no branch has again, and that no exception places at a provider."""
+    current = {subnet.prefix for pair in served for subnet in pair.subnets.all()} if networks else set()
+    outside = [each for each in inbound if "/" in each and not is_default_route(each)]
+    return sorted(each for each in networks if each not in current and not containing(each, outside))
+
+
+class FirewallSpecs:
+    """The firewalls of some gateways, read in a constant number of queries.
+
+    Args:
+        pairs_at: gateway -> all its site pairs, as rows of ``described_pairs``.
+    """
+
+    def __init__(self, pairs_at: Mapping[int, Sequence[SitePair]], routing: RoutingSpecs) -> None:
+        self._pairs_at, self._routing = pairs_at, routing
+        self._kept = {row.gateway_id: row for row in KeptFirewall.objects.filter(gateway__in=pairs_at)}
+        settings = LanSettings.objects.filter(gateway__in=pairs_at)
+        self._exceptions = dict(settings.values_list("gateway", "inbound_exceptions"))
+        # Headquarters that keeps its branches apart -> their gateways and prefixes.
+        self._branches: defaultdict[int, list[tuple[int, str]]] = defaultdict(list)
+        if hubs := {pair.gateway_b_id for pk in pairs_at for pair in self._separated(pk)}:
+            self._read_branches(hubs)
+
+    def spec(self, gateway_id: int) -> FirewallSpec:
+        """Return the firewall of a gateway."""
+        pairs, kept = self._pairs_at[gateway_id], self._kept.get(gateway_id)
+        inherited, closes_ports = inherited_firewall(gateway_id, pairs, kept)
+        inbound = [*self._exceptions.get(gateway_id, ()), *inherited]
+        served = [pair for pair in pairs if pair.gateway_b_id == gateway_id]
+        remote = {
+            prefix for pair in served for prefix in pair.remote_prefixes if not is_default_route(prefix)
+        }
+        has_branches = len({pair.gateway_a_id for pair in served}) > 1
+        former = None if pairs else kept
+        rejected = former.rejected_prefixes if former else self._other_branches(gateway_id)
+        lost = _still_lost(kept.former_networks, served, inbound) if kept else []
+        return FirewallSpec(
+            inbound=parse_inbound("inbound_exceptions", inbound, MAX_ROUTED),
+            closes_ports=closes_ports,
+            former_uplinks=tuple(kept.uplinks if kept else ()),
+            former_subnets=tuple(former.subnets if former else ()),
+            served_prefixes=tuple(sorted(remote)),
+            rejected_prefixes=(*rejected, *lost),
+            separates_branches=has_branches and not self._routing.connects_branches(gateway_id),
+        )
+
+    def _separated(self, gateway_id: int) -> list[SitePair]:
+        """Return a branch's pairs whose headquarters has no branch-to-branch routing."""
+        own = (pair for pair in self._pairs_at[gateway_id] if pair.gateway_a_id == gateway_id)
+        return [pair for pair in own if not self._routing.connects_branches(pair.gateway_b_id)]
+
+    def _needs_private(self, gateway_id: int) -> bool:
+        """Whether a branch must list private prefixes. Managed Internet access rejects all of them anyway."""
+        own = [pair for pair in self._pairs_at[gateway_id] if pair.gateway_a_id == gateway_id]
+        return not is_managed(own) and any(
+            is_internet_link(row.link) for pair in own for row in pair.links.all()
+        )
+
+    def _read_branches(self, hubs: Collection[int]) -> None:
+        subnets = VirtualSubnet.objects.order_by().filter(pair__gateway_b__in=hubs)
+        if not any(map(self._needs_private, self._pairs_at)):
+            subnets = subnets.exclude(prefix_overlaps(PRIVATE))
+        subnets = subnets.exclude(origin=VirtualSubnet.PROXY)
+        for hub, branch, prefix in subnets.values_list("pair__gateway_b", "pair__gateway_a", "prefix"):
+            self._branches[hub].append((branch, prefix))
+        neighbours = BgpNeighbour.objects.filter(gateway__pairs_a__gateway_b__in=hubs)
+        for hub, branch, accepted in neighbours.values_list(
+            "gateway__pairs_a__gateway_b", "gateway", "accepted"
+        ):
+            self._branches[hub] += ((branch, prefix) for prefix in accepted)
+
+    def _other_branches(self, gateway_id: int) -> list[str]:
+        """Return the networks of the branches that a branch has no routes to."""
+        hubs = {pair.gateway_b_id for pair in self._separated(gateway_id)}
+        found = {prefix for hub in hubs for branch, prefix in self._branches[hub] if branch != gateway_id}
+        needs_private = bool(found) and self._needs_private(gateway_id)
+        return sorted(prefix for prefix in found if needs_private or not containing(prefix, PRIVATE))

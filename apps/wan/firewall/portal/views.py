@@ -1,0 +1,170 @@
+"""The firewall of a site's gateways, on its tab Security."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from django.db.models import Q
+from django.http import HttpRequest
+
+from apps.wan.firewall.portal.specs import inherited_firewall
+from apps.wan.formats.lan_spec import HELPERS
+from apps.wan.history.portal.models import LanHost
+from apps.wan.lan.portal.models import KeptFirewall
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels, status_row
+from apps.wan.zones.engine.rules import ZoneRule, rules_of
+from apps.wan.zones.portal.selectors import age_text, rule_hits
+from nfvportal.plugins import Cell, SitePanel
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.lists.selectors import empty_lists
+
+PRESETS: Final = (
+    "Without a matching rule, trusted networks reach everything, Internet-only networks the Internet, and isolated "
+    "networks nothing. Other sites reach only trusted networks and forwarded ports."
+)
+
+
+def blocked_hosts(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the hosts that are blocked."""
+    return gateway_panels(request, site, _blocked)
+
+
+def rules(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the zone rules with their hits."""
+    return gateway_panels(request, site, _rules)
+
+
+def inbound(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the exceptions of the firewall towards providers."""
+    return gateway_panels(request, site, _inbound)
+
+
+def forwards(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the port forwards."""
+    return gateway_panels(request, site, _forwards)
+
+
+def helpers(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the connection helpers."""
+    return gateway_panels(request, site, _helpers)
+
+
+def _rules(own: GatewayPanels) -> SitePanel:
+    status, policy = own.status, own.status.settings.zone_policy
+    rules = rules_of(policy.rules if policy else ())
+    named = {name for rule in rules for name in rule.names("site")}
+    sites = set(Site.objects.filter(name__in=named).values_list("name", flat=True))
+    rows = []
+    for rule, hits in zip(rules, rule_hits(status), strict=False):
+        ends = rule.source, rule.destination, " ".join(map(str, rule.services)) or "all"
+        last = age_text(hits["last_hit_at_s"]) if hits["last_hit_at_s"] else ""
+        texts = (
+            hits["number"],
+            rule.action,
+            *ends,
+            f"{hits['hit_count']:,}",
+            last,
+            _remark(own, rule, sites),
+        )
+        rows.append([Cell(str(each)) for each in texts])
+    edit = ("Edit rules", f"policies/{policy.pk}/") if policy else ("Add rules", "policies/add/")
+    doubt = status.unconfirmed.message if status.unconfirmed else status.error
+    if not doubt and status.report.networks is None:
+        doubt = "The gateway has not confirmed these rules. If this lasts, update its agent."
+    return SitePanel(
+        f"Zone policy {policy}" if policy else "Zone policy",
+        ("Rule", "Action", "Source", "Destination", "Services", "Hits", "Last hit", "Comment"),
+        rows,
+        empty="No rules.",
+        note=PRESETS,
+        warning=doubt if rules else "",
+        actions=own.actions(edit, ("Select a policy", "settings/policy/")),
+    )
+
+
+def _remark(own: GatewayPanels, rule: ZoneRule, sites: set[str]) -> str:
+    if missing := rule.names("network").difference(row.name for row in own.status.networks):
+        return f"No effect: this site has no network {min(missing)}."
+    if missing := rule.names("site") - sites:
+        effect = "applies to all sites" if rule.action == "deny" else "has no effect"
+        return f"There is no site {min(missing)}, so this rule {effect}."
+    if empty := empty_lists(rule.names("list")):
+        return f"No effect: the list {empty[0]} has no entries yet."
+    return rule.comment
+
+
+def _inbound(own: GatewayPanels) -> SitePanel:
+    gateway, settings = own.gateway, own.status.settings
+    pairs = list(SitePair.objects.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway)))
+    kept = None if pairs else KeptFirewall.objects.filter(gateway=gateway).first()
+    inherited, closes_ports = inherited_firewall(gateway.pk, pairs, kept)
+    origins = dict.fromkeys(inherited, "Site pair" if pairs else "Deleted site pair")
+    origins |= dict.fromkeys(settings.inbound_exceptions, "Gateway")
+    rows = []
+    for exception, origin in origins.items():
+        accepts = (
+            "This source, to the gateway and its site" if "/" in exception else "Any source, to the gateway"
+        )
+        rows.append([Cell(exception), Cell(accepts), Cell(origin)])
+    is_headquarters = any(pair.gateway_b_id == gateway.pk for pair in pairs)
+    remote = "Remote prefixes behind its uplink also reach the branches. " if is_headquarters else ""
+    ports = "are closed to providers too" if closes_ports else "are not filtered"
+    doubt = own.status.unconfirmed.message if own.status.unconfirmed else own.status.error
+    if not (pairs or kept or own.status.networks or settings.pk):
+        doubt = "The firewall starts with the gateway's first site pair or network."
+    return SitePanel(
+        "Inbound firewall",
+        ("Exception", "Accepts", "Set by"),
+        rows,
+        "No exceptions.",
+        note="From providers, the gateway forwards only replies, port forwards and these exceptions. "
+        f"{remote}Its own ports {ports}.",
+        warning=doubt,
+        actions=own.actions(("Edit exceptions", "settings/inbound/")),
+    )
+
+
+def _forwards(own: GatewayPanels) -> SitePanel:
+    rows = [
+        status_row(
+            own.link(row.name, f"forwards/{row.pk}/"),
+            own.status.forward(row),
+            row.get_via_display(),
+            f"{row.get_protocol_display()} {row.ports}",
+            f"{row.target}:{row.target_port or row.ports}",
+            ", ".join(row.sources) or "any",
+        )
+        for row in own.gateway.port_forwards.all()
+    ]
+    columns = ("Name", "State", "Public address", "Ports", "Target", "Sources", "Details")
+    return SitePanel(
+        "Port forwards",
+        columns,
+        rows,
+        "No port forwards.",
+        actions=own.actions(("Add port forward", "forwards/add/")),
+    )
+
+
+def _blocked(own: GatewayPanels) -> SitePanel:
+    entries = own.status.settings.blocked_hosts
+    known = LanHost.objects.filter(gateway=own.gateway, key__in=entries)
+    hosts = {host.key: Cell(str(host), host.get_absolute_url()) for host in known}
+    return SitePanel(
+        "Blocked hosts",
+        ("Address", "Host"),
+        [[Cell(each), hosts.get(each, Cell(""))] for each in entries],
+        "None. Choose Block on a host's page.",
+        actions=own.actions(("Edit blocked hosts", "settings/blocked/")),
+    )
+
+
+def _helpers(own: GatewayPanels) -> SitePanel:
+    names = own.status.settings.connection_helpers
+    return SitePanel(
+        "Connection helpers",
+        ("Protocol", "Control port"),
+        [[Cell(name.upper()), Cell(str(HELPERS[name][1]))] for name in names],
+        "None. Active FTP, TFTP, and some SIP and PPTP clients need one to pass NAT.",
+        actions=own.actions(("Edit helpers", "settings/helpers/")),
+    )

@@ -1,1 +1,0 @@
-"""Guided tasks, and the widgets of WAN settings."""

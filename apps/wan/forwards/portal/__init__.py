@@ -1,0 +1,1 @@
+"""``forwards``: models, services and pages."""

@@ -1,0 +1,1 @@
+"""The role of a gateway and its spec, composed of the other features."""

@@ -1,0 +1,1 @@
+"""``gateway``: what runs on the device."""

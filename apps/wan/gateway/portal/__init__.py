@@ -1,0 +1,1 @@
+"""``gateway``: models, services and pages."""

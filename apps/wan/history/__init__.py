@@ -1,0 +1,1 @@
+"""Measurements, outages, the timeline and the report."""

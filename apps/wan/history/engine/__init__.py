@@ -1,0 +1,1 @@
+"""``history``: decisions without clock, socket or database."""

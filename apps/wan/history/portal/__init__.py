@@ -1,0 +1,1 @@
+"""``history``: models, services and pages."""

@@ -1,0 +1,175 @@
+"""When sites and their links were down in a time range, and why."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from math import inf
+from typing import Any
+
+from django.db.models import Q
+from django.db.models.functions import Coalesce
+from django.utils import timezone
+
+from apps.wan.history.engine.availability import Span, overlap, without
+from apps.wan.history.engine.outages import OF_LINKS, Loss, Outage, main_cause, pair_outages, site_downtime
+from apps.wan.history.portal.models import PeerLoss
+from apps.wan.history.portal.series import sql_rows
+from apps.wan.pairs.portal.models import FailoverEvent
+from apps.wan.pairs.portal.selectors import former_links_of, links_of_user
+from nfvportal.portal.accounts.access import AnyUser
+
+LOSS_COLUMNS = ("is_branch", "began_at", "ended_at", "is_excused", "has_forwarded", "forwarded_until")
+_FIRST_HOURS = """
+    SELECT link, date_part('epoch', (SELECT min(hour) FROM wan_linkhour WHERE wan_link_id = link)) AS at_s
+    FROM unnest(%s::bigint[]) AS link
+"""
+
+
+@dataclass(slots=True)
+class LinkPast:
+    """A link that a branch has or had. ``failovers`` are the times in which its gateways called it down."""
+
+    number: int
+    name: str
+    pair: str
+    site_id: int
+    site: str
+    provider: str
+    capacity_bps: int
+    upload_bps: int | None = None
+    since_s: float = -inf
+    until_s: float = inf
+    failovers: list[Span] = field(default_factory=list)
+    colour: int | None = None
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether it has left its site pair."""
+        return self.until_s < inf
+
+
+class Downtime:
+    """Of the links that a user may see, in five queries.
+
+    Args:
+        site_id: only the links of this branch.
+        is_headquarters: ``site_id`` is at the other end of the links.
+    """
+
+    def __init__(
+        self,
+        user: AnyUser,
+        since: datetime,
+        until: datetime,
+        site_id: int | None = None,
+        *,
+        is_headquarters: bool = False,
+    ) -> None:
+        self.window = since.timestamp(), until.timestamp()
+        self.links = _links(user, since, until, site_id, is_headquarters)
+        self.by_site = defaultdict[int, list[LinkPast]](list)
+        for link in self.links.values():
+            self.by_site[link.site_id].append(link)
+        self._losses, now_s = _losses(self.by_site, since, until), timezone.now().timestamp()
+        self._outages = {key: pair_outages(own, now_s) for key, own in self._losses.items()}
+
+    def silences(self, link: LinkPast) -> list[Span]:
+        """Return when a gateway of a link's site pair had no probes at all, however briefly."""
+        return [(each.began_s, each.ended_s) for each in self._losses.get((link.site_id, link.pair), ())]
+
+    def of_pair(self, link: LinkPast) -> list[Outage]:
+        """Return the outages of a link's site pair, also those shortly before and after the range."""
+        return self._outages.get((link.site_id, link.pair), [])
+
+    def of_link(self, link: LinkPast) -> list[Span]:
+        """Return a link's failures. The time in which a gateway was off, or the headquarters had failed, is none."""
+        outages = self.of_pair(link)
+        own, other = (
+            [each[:2] for each in outages if (each.cause in OF_LINKS) == side] for side in (True, False)
+        )
+        return overlap(
+            without([*link.failovers, *overlap(own, [(link.since_s, link.until_s)])], other), [self.window]
+        )
+
+    def of_site(self, site_id: int) -> list[Outage]:
+        """Return when none of its headquarters could reach a branch."""
+        pairs: dict[str, tuple[list[Span], list[Outage]]] = {}
+        for link in self.by_site.get(site_id, ()):
+            existed, _ = pairs.setdefault(link.pair, ([], self.of_pair(link)))
+            existed.append((link.since_s, link.until_s))
+        outages = [each for _, own in pairs.values() for each in own]
+        return [
+            Outage(*span, main_cause(span, outages)) for span in overlap(site_downtime(pairs), [self.window])
+        ]
+
+
+def _links(
+    user: AnyUser, since: datetime, until: datetime, site_id: int | None, is_headquarters: bool
+) -> dict[int, LinkPast]:
+    current, former = links_of_user(user).order_by(), former_links_of(user).filter(left_at__gt=since)
+    if is_headquarters:
+        current, former = current.filter(pair__gateway_b__site=site_id), former.filter(headquarters=site_id)
+    elif site_id is not None:
+        current, former = current.filter(pair__gateway_a__site=site_id), former.filter(site=site_id)
+    links = {
+        row.pk: LinkPast(
+            row.pk, row.name, row.pair, row.site_id, row.site.name, row.provider, row.capacity_bps,
+            until_s=row.left_at.timestamp(), failovers=list(map(tuple, row.failures)),
+        )
+        for row in former.select_related("site")
+    }  # fmt: skip
+    site = "pair__gateway_a__site"
+    columns = (
+        "link__name",
+        "pair__name",
+        site,
+        f"{site}__name",
+        "link__provider",
+        "link__capacity_bps",
+        "link__upload_bps",
+    )
+    values: Iterable[tuple[Any, ...]] = current.values_list("pk", *columns)
+    for row in values:  # a link that has returned keeps its earlier failures
+        earlier, links[row[0]] = links.get(row[0]), LinkPast(*row)
+        links[row[0]].failovers = earlier.failovers if earlier else []
+    failovers = FailoverEvent.objects.filter(
+        Q(restored_at=None) | Q(restored_at__gt=since),
+        wan_link__in=current,
+        last_heard_at__lt=until,
+        is_drill=False,
+    )
+    for number, began, ended in failovers.values_list("wan_link_id", "last_heard_at", "restored_at"):
+        if number in links:
+            links[number].failovers.append((began.timestamp(), _end_s(ended)))
+    for row_of_link in sql_rows(_FIRST_HOURS, [list(links)]):
+        # Without any hour, it has only just begun.
+        links[row_of_link["link"]].since_s = row_of_link["at_s"] or timezone.now().timestamp() - 3600
+    return links
+
+
+def _losses(
+    sites: Mapping[int, object], since: datetime, until: datetime
+) -> dict[tuple[int, str], list[Loss]]:
+    """Return them by site and site pair. Reports beyond the range count too, because they decide the cause."""
+    margin = timedelta(days=1)
+    rows = PeerLoss.objects.filter(
+        Q(ended_at=None) | Q(ended_at__gt=since - margin), site__in=list(sites), began_at__lt=until + margin
+    )
+    losses = defaultdict[tuple[int, str], list[Loss]](list)
+    for site_id, pair, *values in rows.values_list(
+        "site", Coalesce("pair__name", "pair_name"), *LOSS_COLUMNS
+    ):
+        losses[site_id, pair].append(loss_of(values))
+    return losses
+
+
+def loss_of(values: Iterable[Any]) -> Loss:
+    """Return the report whose ``LOSS_COLUMNS`` have these values."""
+    is_branch, began, ended, is_excused, has_forwarded, forwarded = values
+    forwarded_until_s = _end_s(forwarded) if has_forwarded else -inf
+    return Loss(is_branch, began.timestamp(), _end_s(ended), is_excused, forwarded_until_s)
+
+
+def _end_s(at: datetime | None) -> float:
+    return at.timestamp() if at else inf

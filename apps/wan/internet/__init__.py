@@ -1,0 +1,1 @@
+"""Internet access: NAT, failover and balancing."""

@@ -1,0 +1,255 @@
+"""Internet access on a gateway: a routing table per provider, and the rules of ``rules.py``."""
+
+import asyncio
+import logging
+import re
+import time
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from apps.wan.formats.lan_spec import PROVIDERS
+from apps.wan.formats.link_feedback import with_avoided
+from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
+from apps.wan.internet.agent.providers import ProviderPath, Providers, provider_tunnels
+from apps.wan.internet.agent.rules import (
+    FROM_TUNNEL_MARKS,
+    LATE_PACKETS_S,
+    REVERSED_MARK,
+    TABLE,
+    UNTRANSLATED_MARK,
+    Networks,
+    branch_guard,
+    branch_rules,
+    headquarters_guard,
+    headquarters_rules,
+    name_sets,
+)
+from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF
+from apps.wan.shared.agent.learned_names import LearnedNames
+from apps.wan.shared.agent.marks import HEADQUARTERS_MARK, id_of, provider_mark
+from apps.wan.shared.agent.part import GatewayState
+from apps.wan.shared.agent.resolvers import ProviderResolvers
+from apps.wan.shared.agent.uplinks import Uplinks, look_around
+from apps.wan.shared.engine.addresses import EVERYWHERE
+from nfvportal.agent.guard import Guard
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.datapath.linux.netfilter import delete_connections
+from nfvportal.datapath.linux.netlink import ROUTE_BLACK_HOLE, Netlink, Route, Rule
+from nfvportal.datapath.linux.nftables import NftTable
+from nfvportal.datapath.linux.numbers import (
+    BGP_PROTOCOL,
+    INTERNET_FALLBACK_RULES,
+    INTERNET_MARKS,
+    INTERNET_PROTOCOL,
+    INTERNET_RULE,
+)
+from nfvportal.datapath.linux.policy_routes import BLACK_HOLE_METRIC, PolicyRoutes
+from nfvportal.datapath.linux.sysctls import loosen_filters
+from nfvportal.datapath.linux.uplinks import KnownUplinks
+
+logger = logging.getLogger(__name__)
+# How nft reports an expression whose module is missing.
+KERNEL_LACKS = re.compile(
+    "Could not process rule: (No such file|Operation not supported)|Protocol not supported"
+)
+
+
+class InternetAccess:
+    """Keeps Internet access equal to the site pairs' policies. For the event loop's thread."""
+
+    def __init__(self, state: GatewayState, state_dir: Path) -> None:
+        self.providers = Providers(state, self._follow_providers)
+        self._state = state
+        self._table, self._guard = NftTable(TABLE), Guard(state_dir, "internet")
+        self._routes = PolicyRoutes("Internet", INTERNET_PROTOCOL, INTERNET_MARKS)
+        self._uplinks, self._resolvers = KnownUplinks(), ProviderResolvers()
+        self._names = LearnedNames()
+        self._branch: tuple[InternetPolicy, Networks] | None = None
+        self._classes: Sequence[QueuedClass] = ()
+        self._hub_rules = ""
+        self._marks: set[int] = set()
+        self._installing = asyncio.Lock()
+        self._is_removed = self._is_backhauled = False
+        self._late_until_s = 0.0
+
+    async def reconcile(
+        self, pairs: Collection[PairSpec], uplinks: Uplinks, *, is_active: bool = True
+    ) -> None:
+        """Install what these pairs need, and remove the rest.
+
+        Args:
+            is_active: ``False`` on a standby gateway, which has the rules but checks no providers.
+
+        Raises:
+            InvalidInputError: the device lacks nftables, or its kernel rejects the rules.
+            OSError: a netlink request failed.
+        """
+        managed = [pair for pair in pairs if pair.internet]
+        if not managed and self._is_removed:
+            return
+        self._is_removed, state = False, self._state
+        # Several only if they lead to alternative headquarters. The order must not follow the one in use.
+        branch = sorted((pair for pair in managed if pair.side == "a"), key=lambda pair: pair.number)
+        backhauled = [pair for pair in managed if pair.side == "b"]
+        configured = self._with_learned_names(min(branch, key=lambda pair: pair.rank, default=None))
+        policy = configured and (
+            configured.without_headquarters() if state.is_headquarters_lost else configured
+        )
+        await self._watch_providers(branch if is_active else [], configured, uplinks)
+        state.internet_mode, state.provider_dns = policy.mode if policy else "", self.providers.dns
+        networks = await asyncio.to_thread(_networks, pairs, branch, backhauled, uplinks) if managed else None
+        is_backhauled = bool(policy and policy.uses(HEADQUARTERS))
+        if self._is_backhauled:
+            self._late_until_s = time.monotonic() + LATE_PACKETS_S
+        networks = networks and replace(
+            networks,
+            shared=state.shared_uplinks,
+            forwards=[each for each in state.settings.lan.forwards if each.via != PROVIDERS],
+            has_left_headquarters=not is_backhauled and time.monotonic() < self._late_until_s,
+        )
+        self._branch = (policy, networks) if policy and networks else None
+        steered = [with_avoided(pair, state.feedback.get(pair.number, {})) for pair in branch[:1]]
+        self._classes = [each for pair in steered for each in pair.classes]
+        self._hub_rules = headquarters_rules(backhauled, networks) if backhauled and networks else ""
+        await self._install()
+        state.name_sets = name_sets(policy) if policy else {}
+        if self._is_backhauled and not is_backhauled:  # they have no NAT, and it cannot be added
+            for mark in (HEADQUARTERS_MARK, REVERSED_MARK):
+                await asyncio.to_thread(delete_connections, mark)
+        self._is_backhauled = is_backhauled
+        closed, table = "", self._guard.table
+        if networks:
+            closed += branch_guard(table, configured.without_headquarters(), networks) if configured else ""
+            closed += headquarters_guard(table, backhauled, networks) if backhauled else ""
+        await asyncio.to_thread(self._guard.ensure, closed)
+        if managed:
+            await asyncio.to_thread(delete_connections, UNTRANSLATED_MARK)
+        self._is_removed = not managed
+
+    async def close(self) -> None:
+        """Stop the health checks. The kernel keeps using the active provider."""
+        self._names.reconcile([])
+        async with self._installing:
+            await self.providers.watch([], ())
+
+    def _with_learned_names(self, branch: PairSpec | None) -> InternetPolicy | None:
+        """Return a branch's policy, with the addresses that its classes' DNS names have so far."""
+        if branch is None or branch.internet is None:
+            self._names.reconcile([])
+            return None
+        classes = tuple(QueuedClass(each.mode, 1.0, each.match) for each in branch.internet.classes)
+        (learned,) = self._names.reconcile([replace(branch, classes=classes)])
+        return replace(
+            branch.internet, classes=tuple(ClassAccess(each.name, each.match) for each in learned.classes)
+        )
+
+    async def _watch_providers(
+        self, branch: Sequence[PairSpec], policy: InternetPolicy | None, uplinks: Uplinks
+    ) -> None:
+        """Route to the providers, and check them if break-out, its fallback or the resolver may use them."""
+        paths = await asyncio.to_thread(self._route, branch, uplinks)
+        is_used = policy is not None and (
+            policy.without_headquarters().uses(LOCAL)
+            or (self._state.settings.lan.has_resolver and policy.mode != OFF)
+        )
+        async with self._installing:
+            await self.providers.watch(branch if is_used else [], policy.targets if policy else ())
+            self.providers.update(branch, paths)
+
+    def _route(self, branch: Sequence[PairSpec], uplinks: Uplinks) -> dict[int, ProviderPath]:
+        """Keep a routing table for each provider and for replies through the tunnels; return the routed providers."""
+        routes, rules, paths, anywhere = set(), set(), {}, EVERYWHERE[4]
+        tunnels = provider_tunnels(branch).values()
+        for at, tunnel in enumerate(tunnels):
+            mark = provider_mark(tunnel)
+            rules.add(Rule(anywhere, mark, INTERNET_RULE, INTERNET_PROTOCOL, mark=mark))
+            rules.add(Rule(anywhere, mark, INTERNET_FALLBACK_RULES[at], INTERNET_PROTOCOL))
+            if uplink := self._uplinks.find(tunnel.underlay, router=tunnel.router):
+                route = Route(anywhere, mark, 0, INTERNET_PROTOCOL, mtu_bytes=self.providers.mtu_bytes(mark))
+                routes.add(replace(route, oif=uplink.index, gateway=uplink.router, source=uplink.source))
+                with Netlink() as kernel:
+                    interface = kernel.link(uplink.interface)
+                resolvers = self._resolvers.find(uplink, uplinks.networks.get(uplink.interface, ()))
+                paths[mark] = ProviderPath(interface.mtu_bytes if interface else 0, resolvers)
+        for mark, pair in _return_marks(branch).items():
+            rules.add(Rule(anywhere, mark, INTERNET_RULE, INTERNET_PROTOCOL, mark=mark))
+            routes.add(
+                Route(anywhere, mark, id_of(pair.number, pair.default_subnet(4) or 0), INTERNET_PROTOCOL)
+            )
+            routes.add(Route(anywhere, mark, 0, INTERNET_PROTOCOL, BLACK_HOLE_METRIC, ROUTE_BLACK_HOLE))
+        loosen_filters({tunnel.underlay for tunnel in tunnels})
+        refused = self._routes.ensure(routes, rules).refused
+        return {mark: path for mark, path in paths.items() if mark not in refused}
+
+    async def _follow_providers(self) -> None:
+        try:
+            await self._install()
+        except (InvalidInputError, OSError) as error:
+            logger.warning("could not change the Internet provider: %s", error)
+
+    async def _install(self) -> None:
+        async with self._installing:
+            exits = await self.providers.exits()
+            text = (
+                branch_rules(*self._branch, exits, self._classes) if self._branch else ""
+            ) + self._hub_rules
+            try:
+                await asyncio.to_thread(self._table.ensure, text)
+            except OSError as error:
+                limit = f"cannot be set up: {error}"
+                if KERNEL_LACKS.search(limit):
+                    limit = f"needs a kernel with nft_masq, nft_ct, nft_fib and nft_reject on this device ({error})"
+                raise InvalidInputError("internet_access", limit[:400]) from error
+            lost, self._marks = self._marks - set(exits.marks), set(exits.marks)
+            if self._state.shared_uplinks and exits.marks:  # the kernel does this only for masquerading
+                for mark in lost:
+                    await asyncio.to_thread(delete_connections, mark)
+
+
+def _return_marks(branch: Sequence[PairSpec]) -> dict[int, PairSpec]:
+    """Return the pairs that need a mark to get the replies to what they bring from the Internet, by that mark."""
+    return {
+        mark: pair
+        for mark, pair in zip(FROM_TUNNEL_MARKS, branch, strict=False)
+        if pair.default_subnet(4) and (pair.rank or EVERYWHERE[4] not in pair.remote_prefixes)
+    }
+
+
+def _networks(
+    pairs: Collection[PairSpec],
+    branch: Sequence[PairSpec],
+    backhauled: Collection[PairSpec],
+    uplinks: Uplinks,
+) -> Networks:
+    """Return the gateway's networks, with the uplinks of its managed pairs: as a branch, or else as a headquarters."""
+    tunnels = (
+        provider_tunnels(branch).values()
+        if branch
+        else [one for pair in backhauled for one in provider_tunnels([pair]).values()]
+    )
+    marks = {
+        tunnel.underlay: provider_mark(tunnel) for tunnel in tunnels if tunnel.underlay in uplinks.networks
+    }
+    with Netlink() as kernel:
+        around = look_around(kernel, marks)
+        learned = [route.prefix for route in kernel.routes(BGP_PROTOCOL)]
+    internal = {
+        *learned,
+        *around.connected,
+        *(prefix for prefix, index in around.routed if index not in around.uplinks),
+    }
+    for pair in pairs:
+        internal.update(pair.branch_prefixes, pair.remote_prefixes)
+        internal.update(pair.internet.remote_prefixes if pair.internet else ())
+    links = [link for pair in pairs for link in pair.links]
+    return Networks(
+        marks,
+        frozenset(network for name in marks for network in uplinks.networks[name]),
+        frozenset(internal - set(EVERYWHERE.values())),
+        frozenset(link.interface for link in links),
+        {
+            mark: frozenset(link.interface for link in pair.links)
+            for mark, pair in _return_marks(branch).items()
+        },
+    )

@@ -1,0 +1,1 @@
+"""``internet``: decisions without clock, socket or database."""

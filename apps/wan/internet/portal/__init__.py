@@ -1,0 +1,1 @@
+"""``internet``: models, services and pages."""

@@ -1,0 +1,1 @@
+"""Networks, DHCP, DNS and hosts."""

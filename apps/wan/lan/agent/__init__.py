@@ -1,0 +1,1 @@
+"""``lan``: what runs on the device."""

@@ -1,0 +1,1 @@
+"""``lan``: decisions without clock, socket or database."""

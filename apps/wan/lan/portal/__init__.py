@@ -1,0 +1,1 @@
+"""``lan``: models, services and pages."""

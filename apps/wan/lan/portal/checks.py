@@ -1,0 +1,240 @@
+"""Brings the rows of a LAN into their canonical form, and checks them against the rest of their site.
+
+Each function raises ``InvalidInputError``, which names the field.
+"""
+
+import re
+from collections.abc import Callable, Iterable
+from ipaddress import IPv4Address, IPv4Interface, ip_address, ip_network
+from typing import Any
+
+from django.db.models import Q
+
+from apps.wan.formats.gateway_spec import parse_unicast
+from apps.wan.formats.lan_spec import (
+    HELPERS,
+    MAX_BLOCKED,
+    MAX_DOMAINS,
+    MAX_HOSTS,
+    MAX_NETWORKS,
+    MAX_OPTIONS,
+    MAX_SOURCES,
+    parse_host,
+)
+from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
+from apps.wan.internet.engine.policy import MAX_INBOUND, parse_inbound
+from apps.wan.lan.engine import values
+from apps.wan.lan.engine.dhcp_options import check_option
+from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
+from apps.wan.lan.portal.specs import site_prefixes
+from apps.wan.pairs.portal.models import VirtualSubnet, prefix_overlaps
+from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.standby.portal.shared_addresses import shared_addresses
+from apps.wan.zones.engine.rules import (
+    MAX_LISTS,
+    MAX_RULES,
+    ZONES,
+    ZoneRule,
+    is_comment,
+    parse_rule,
+    rules_of,
+)
+from nfvportal.common.checks import choice_of, list_of, text_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
+from nfvportal.common.inputs.notations import list_items
+from nfvportal.common.inputs.records import address, prefix
+from nfvportal.common.inputs.values import parse_mac, parse_port_ranges, quoted
+from nfvportal.plugins import PortUse
+from nfvportal.portal.inventory.models import Link, Site
+from nfvportal.portal.inventory.ports import ports_check
+from nfvportal.portal.lists.models import Kind
+from nfvportal.portal.lists.selectors import lists_check
+
+
+def network_clean(row: LanNetwork) -> None:
+    """Check a network. Whether it overlaps another branch's shows when it becomes a virtual subnet."""
+    row.name, row.interface = values.parse_label("name", row.name), interface_of("interface", row.interface)
+    row.address = values.parse_gateway_address("address", row.address, 4)
+    row.address6 = row.address6 and values.parse_gateway_address("address6", row.address6, 6)
+    row.dhcp_range = row.dhcp_range and "-".join(
+        values.parse_range("dhcp_range", row.dhcp_range, row.address)
+    )
+    row.dhcp_options = _each("dhcp_options", row.dhcp_options, check_option, MAX_OPTIONS)
+    if len(row.device.encode()) > INTERFACE_MAX_BYTES:
+        raise InvalidInputError(
+            "interface", f"the VLAN's name {row.device} exceeds {INTERFACE_MAX_BYTES} characters"
+        )
+    gateway, device = row.gateway, row.device
+    ends = Q(a__device=gateway, a__name=device) | Q(b__device=gateway, b__name=device)
+    if link := Link.objects.filter(ends, wan__isnull=False).first():
+        raise InvalidInputError("interface", f"{device} is the uplink of {link.name}; select a LAN port")
+    if device == "lo":
+        raise InvalidInputError("interface", "must be a LAN port, not the loopback")
+    ports_check("interface", gateway, [PortUse(row.interface), PortUse(device)], app="wan")
+    others = _others(row, gateway.lan_networks, MAX_NETWORKS)
+    _unique("name", row, others)
+    for other in others:
+        if other.device == device and other.zone != row.zone:
+            limit = f"{device} also carries {other} ({ZONES[other.zone]}); another zone needs its own VLAN or port"
+            raise InvalidInputError("zone", limit)
+    known = [(each, f"network {other}") for other in others for each in other.prefixes]
+    branches = VirtualSubnet.objects.filter(prefix_overlaps(row.prefixes), pair__gateway_b=gateway)
+    known += [(each, f"site pair {name}") for each, name in branches.values_list("prefix", "pair__name")]
+    links = Link.objects.filter(wan__isnull=False)
+    uplinks = gateway.interfaces.filter(Q(pk__in=links.values("a")) | Q(pk__in=links.values("b")))
+    known += [(values.network_of(each), f"uplink {end.name}") for end in uplinks for each in end.addresses]
+    for field, own in zip(("address", "address6"), map(ip_network, row.prefixes), strict=False):
+        if clash := next((each for each in known if ip_network(each[0]).overlaps(own)), None):
+            raise InvalidInputError(field, f"{own} overlaps {clash[0]} of {clash[1]}")
+
+
+def reservation_clean(row: DhcpReservation) -> None:
+    """Check a DHCP reservation."""
+    row.mac, row.address = parse_mac("mac", row.mac), address(4)("address", row.address.strip())
+    row.name = row.name and values.parse_label("name", row.name)
+    if int(row.mac[:2], 16) & 1 or not int(row.mac.replace(":", ""), 16):
+        raise InvalidInputError("mac", "must be the address of one host, not a group address")
+    served = [IPv4Interface(each.address) for each in row.gateway.lan_networks.all() if each.has_dhcp]
+    own = next((each for each in served if IPv4Address(row.address) in each.network), None)
+    if own is None and not DhcpReservation.objects.filter(pk=row.pk, address=row.address).exists():
+        known = ", ".join(str(each.network) for each in served) or "it has none"
+        raise InvalidInputError("address", f"must be in a network of this site that has DHCP ({known})")
+    if own and IPv4Address(row.address) in (own.ip, own.network[0], own.network[-1]):
+        raise InvalidInputError(
+            "address", f"must not be the gateway's address, or the first or last of {own.network}"
+        )
+    others = _others(row, row.gateway.dhcp_reservations, MAX_HOSTS)
+    for field in ("mac", "address", "name"):
+        _unique(field, row, others)
+
+
+def forward_clean(row: PortForward) -> None:
+    """Check a port forward, apart from its conflicts with others."""
+    row.name, row.target = values.parse_label("name", row.name), address(4)("target", row.target.strip())
+    row.ports = ",".join(parse_port_ranges("ports", row.ports, 8))
+    row.sources = _each("sources", row.sources, prefix(4), MAX_SOURCES)
+    if row.target_port and not row.ports.isdecimal():
+        raise InvalidInputError("target_port", "must be empty for a range or list, which keeps its ports")
+    site = row.gateway.site.name
+    unmoved = PortForward.objects.filter(pk=row.pk, target=row.target)  # an inactive one can still be edited
+    if not containing(row.target, known := site_prefixes([site])[site]) and not unmoved.exists():
+        raise InvalidInputError(
+            "target", f"must be in a network of this site ({', '.join(known[:8]) or 'it has none'})"
+        )
+    if any(row.target == each.address.partition("/")[0] for each in row.gateway.lan_networks.all()):
+        raise InvalidInputError("target", "is the gateway itself; open its ports with an inbound exception")
+    _unique("name", row, _others(row, row.gateway.port_forwards, 256))
+
+
+def settings_clean(row: LanSettings) -> None:
+    """Check the settings of a gateway."""
+    row.domain = values.parse_domain("domain", row.domain)
+    row.name_servers = _each("name_servers", row.name_servers, parse_unicast, MAX_NAME_SERVERS)
+    row.forwarded_domains = _each(
+        "forwarded_domains",
+        _one_server_each(row.forwarded_domains),
+        values.parse_forwarded_domain,
+        MAX_DOMAINS,
+    )
+    row.connection_helpers = _each("connection_helpers", row.connection_helpers, _helper, 2 * len(HELPERS))
+    row.blocked_hosts = _each("blocked_hosts", row.blocked_hosts, parse_host, MAX_BLOCKED)
+    row.inbound_exceptions = _each("inbound_exceptions", row.inbound_exceptions, _exception, MAX_INBOUND)
+    own = {each.partition("/")[0] for each in shared_addresses(row.gateway)}
+    forwarded = [each.partition("=")[2] for each in row.forwarded_domains]
+    for field, servers in (("name_servers", row.name_servers), ("forwarded_domains", forwarded)):
+        if looping := own.intersection(servers):
+            raise InvalidInputError(field, f"{min(looping)} is the gateway itself; give another name server")
+    if not row.has_resolver and not row.name_servers:
+        raise InvalidInputError("name_servers", "hosts need at least one if the gateway has no resolver")
+    if not row.has_resolver and row.forwarded_domains:
+        raise InvalidInputError("forwarded_domains", "needs the DNS resolver")
+    if LanSettings.objects.filter(gateway=row.gateway).exclude(pk=row.pk).exists():
+        raise InvalidInputError("gateway", f"{row.gateway} already has LAN settings")
+
+
+def _helper(field: str, value: object) -> str:
+    return choice_of(field, str(value).lower(), tuple(HELPERS))
+
+
+def policy_clean(row: ZonePolicy) -> None:
+    """Check a zone policy. A rule may name a network that only some of its sites have."""
+    lines, rules = [], list[ZoneRule]()
+    for text in list_of("rules", row.rules, 0, MAX_RULES, "rules"):
+        if _is_blank(text):
+            continue
+        if is_comment(text):
+            lines.append(text_of("rules", " ".join(text.split()), 200))
+            continue
+        try:
+            rules.append(parse_rule("rules", text))
+        except InvalidInputError as error:
+            raise InvalidInputError("rules", f"rule {len(rules) + 1}: {error.limit}") from error
+        lines.append(str(rules[-1]))
+    named = {name for rule in rules for name in rule.names("site")}
+    stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
+    named -= {name for rule in rules_of(stored) for name in rule.names("site")}
+    if unknown := named.difference(Site.objects.filter(name__in=named).values_list("name", flat=True)):
+        number = next(at for at, rule in enumerate(rules, 1) if min(unknown) in rule.names("site"))
+        raise InvalidInputError("rules", f"rule {number}: there is no site {quoted(min(unknown))}")
+    lists = {name for rule in rules for name in rule.names("list")}
+    list_of("rules", sorted(lists), 0, MAX_LISTS, "different block lists")
+    lists_check("rules", lists, Kind.ADDRESSES)
+    row.rules = lines
+
+
+def _is_blank(line: object) -> bool:
+    return isinstance(line, str) and not line.strip()
+
+
+def _one_server_each(value: Any) -> Any:
+    """Repeat a domain for each of its servers.
+
+    >>> _one_server_each(["a.example=10.0.0.1, 10.0.0.2 b.example = 10.0.0.3"])
+    ['a.example=10.0.0.1', 'a.example=10.0.0.2', 'b.example=10.0.0.3']
+    """
+    items = [value] if isinstance(value, str) else value
+    if not isinstance(items, list) or not all(isinstance(item, str) for item in items):
+        return value
+    words, domain = [], ""
+    for item in (item for item in items if not is_comment(item)):
+        for word in list_items(re.sub(r" ?= ?", "=", item)):
+            if "=" in word:
+                domain = word.partition("=")[0]
+            words.append(f"{domain}={word}" if domain and _is_address(word) else word)
+    return words
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
+
+
+def _exception(field: str, item: object) -> str:
+    return parse_inbound(field, [str(item).lower()])[0].to_json()
+
+
+def _each(field: str, value: object, parse: Callable[[str, object], str], most: int) -> list[str]:
+    """Return the different items of a list; a single text is a list of one."""
+    listed = list_of(field, [value] if isinstance(value, str) else value or [], 0, most)
+    listed = [item for item in listed if not (is_comment(item) or _is_blank(item))]
+    if parse is not check_option:  # its values contain commas
+        words = [word for item in listed for word in list_items(re.sub(r" ?= ?", "=", str(item))) or [item]]
+        listed = list_of(field, words, 0, most)
+    return list(dict.fromkeys(parse(field, item) for item in listed))
+
+
+def _others(row: Any, siblings: Any, most: int) -> list[Any]:
+    others = list(siblings.exclude(pk=row.pk))
+    if len(others) >= most:
+        raise InvalidInputError("gateway", f"can have at most {most:,} {row._meta.verbose_name_plural}")
+    return others
+
+
+def _unique(field: str, row: Any, others: Iterable[Any]) -> None:
+    value = getattr(row, field)
+    if other := next((each for each in others if value and getattr(each, field) == value), None):
+        raise InvalidInputError(field, f"{value} is already used by {row._meta.verbose_name} {other}")

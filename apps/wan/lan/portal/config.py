@@ -1,0 +1,225 @@
+"""Configuration sections for the LAN of a site."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any, ClassVar
+
+from django import forms
+from django.db.models import Count, Model, QuerySet
+
+from apps.wan.formats.lan_spec import HELPERS
+from apps.wan.lan.portal import api as lan
+from apps.wan.lan.portal.models import LanNetwork, ZonePolicy
+from apps.wan.lan.portal.renumbering import renumbering_warnings
+from apps.wan.lan.portal.services import lan_delete, lan_save
+from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.shared.portal import form_rows as rows
+from apps.wan.shared.portal.gateway_section import GatewaySection
+from apps.wan.zones.engine.rules import rules_of
+from apps.wan.zones.portal import policy_names
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.section import Data, Edit
+from nfvportal.portal.inventory.kernel_needs import kernel_warnings
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.notices.words import names_line
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.form_layout import Step
+
+ENDED = "apps.wan.shared.portal.effects:ended_connections"
+
+
+class _LanSection(GatewaySection):
+    key: ClassVar[tuple[str, ...]] = ("gateway", "name")
+    manual = "wan/lan.md"
+
+    @property
+    def _model(self) -> Any:
+        return self.serializer.Meta.model  # type: ignore[attr-defined]
+
+    def rows(self) -> QuerySet[Any]:
+        """Return the rows of all gateways."""
+        rows: QuerySet[Any] = self._model.objects.select_related(
+            *(each.name for each in self._model._meta.fields if each.is_relation)
+        )
+        return rows
+
+    def save(self, row: Any, fields: Data) -> Model:
+        """Save with an audit entry."""
+        return lan_save(row=row or self._model(), fields=fields, actor=self.actor)
+
+    def delete(self, row: Any) -> None:
+        """Delete with an audit entry."""
+        lan_delete(row=row, actor=self.actor)
+
+
+class Networks(_LanSection):
+    """LAN networks, with their zone and DHCP settings."""
+
+    serializer = lan.LanNetworkSerializer
+    tab = "lan/"
+    bulk_path = "gateway__site"
+    individual = ("address", "address6", "dhcp_range")
+    port_fields = ("interface",)
+    swappable = "interface"
+    address_fields, has_local_addresses = ("dhcp_range", "dhcp_options"), True
+    steps = (
+        Step("Network", ["gateway", "name", "interface", "vlan", "zone", "address", "address6"]),
+        Step("DHCP", ["has_dhcp", "dhcp_range", "lease_minutes", "dhcp_options"]),
+    )
+    effects = ENDED
+    form = "apps.wan.lan.portal.forms:NetworkForm"
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the options."""
+        return {"dhcp_options": rows.dhcp_options()}
+
+    def dependents(self, row: LanNetwork) -> Iterator[str]:
+        """Name its hosts, reservations, forwards and rules."""
+        yield f"The hosts in {' and '.join(row.prefixes)} lose their gateway, DHCP and DNS."
+        for kind, names in (
+            (
+                "DHCP reservations",
+                [
+                    str(each)
+                    for each in row.gateway.dhcp_reservations.all()
+                    if containing(each.address, row.prefixes)
+                ],
+            ),
+            (
+                "port forwards",
+                [
+                    str(each)
+                    for each in row.gateway.port_forwards.all()
+                    if containing(each.target, row.prefixes)
+                ],
+            ),
+            (
+                "zone rules",
+                [
+                    str(rule)
+                    for policy in ZonePolicy.objects.filter(users__gateway=row.gateway)
+                    for rule in rules_of(policy.rules)
+                    if row.name in rule.names("network")
+                ],
+            ),
+        ):
+            if names:
+                yield f"These {kind} become inactive: {names_line(names)}."
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of orphaned addresses, and of VLANs that a gateway cannot have."""
+        yield from renumbering_warnings(records)
+        if tagged := [
+            each.key[0] for each in records if each.section == "wan.networks" and each.after.get("vlan")
+        ]:
+            yield from kernel_warnings(Device.objects.filter(name__in=tagged), ["wan.vlans"])
+
+
+class DhcpReservations(_LanSection):
+    """Hosts that always get the same address."""
+
+    serializer = lan.DhcpReservationSerializer
+    key = ("gateway", "mac")
+    address_fields, has_local_addresses = ("address",), True
+    tab = "lan/#dhcp-reservations"
+
+
+class PortForwards(_LanSection):
+    """Ports of hosts that are published on a public address."""
+
+    serializer = lan.PortForwardSerializer
+    tab = "security/"
+    bulk_path = "gateway__site"
+    individual = ("target",)
+    address_fields = ("target", "sources")
+    effects = ENDED
+
+
+class ZonePolicies(_LanSection):
+    """Ordered zone rules, for any number of sites."""
+
+    serializer = lan.ZonePolicySerializer
+    key = ("name",)
+    key_lookup = ""
+    site_paths = ("users__gateway__site",)
+    by_site = ""
+    address_fields = ("rules",)
+    effects = ENDED
+    form = "apps.wan.lan.portal.forms:PolicyForm"
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the rules."""
+        return {"rules": rows.zone_rules()}
+
+    def page_of(self, row: Any) -> str:
+        """Return no site, because a policy is shared."""
+        return ""
+
+    def follow_rename(self, section: str, old: Data, name: str) -> Iterable[Edit]:
+        """Keep every verdict when a site or a network is renamed."""
+        if section == "sites":
+            return policy_names.site_edits(old["name"], name)
+        return (
+            policy_names.network_edits(old["gateway"], old["name"], name.lower())
+            if section == "wan.networks"
+            else ()
+        )
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterable[str]:
+        """Warn of names that match nothing, or something else than before."""
+        return policy_names.name_warnings(records)
+
+
+class Settings(_LanSection):
+    """Zone policy, DNS and usage records of gateways."""
+
+    serializer = lan.LanSettingsSerializer
+    key = ("gateway",)
+    tab = "lan/#dns"
+    bulk_path = "gateway__site"
+    steps = (
+        Step("Zone policy", ["gateway", "zone_policy"]),
+        Step("Blocked hosts", ["blocked_hosts"]),
+        Step("Inbound firewall", ["inbound_exceptions"]),
+        Step("DNS", ["has_resolver", "domain", "name_servers", "forwarded_domains"]),
+        Step(
+            "Connection helpers",
+            ["connection_helpers"],
+            "A helper lets hosts open ports: enable only those that you need.",
+        ),
+        Step("Usage", ["counts_usage"]),
+    )
+    effects = ENDED
+    effect_fields = ("zone_policy", "blocked_hosts")
+    address_fields = ("blocked_hosts", "inbound_exceptions", "name_servers", "forwarded_domains")
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of sources that lose their inbound exception."""
+        for each in (each for each in records if each.section == "wan.lan_settings"):
+            before = each.before.get("inbound_exceptions", ())
+            after = each.after.get("inbound_exceptions", () if each.action == "delete" else before)
+            kept = [one for one in after if "/" in one]
+            if lost := [one for one in before if "/" in one and not containing(one, kept)]:
+                yield f"{each.key[0]} no longer forwards connections from {names_line(lost)}; open ones end."
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the domains, and the helpers as choices."""
+        domains = widgets.RowsField(
+            widgets.Input("Domain", example="corp.example.com"), widgets.Input("Name server")
+        )
+        return {
+            "forwarded_domains": domains,
+            "blocked_hosts": widgets.ListField(required=False),
+            "inbound_exceptions": widgets.ListField(required=False),
+            "connection_helpers": widgets.ChoicesField({name: name.upper() for name in HELPERS}),
+        }
+
+    def implicit(self, site_ids: Collection[int]) -> Iterator[tuple[int, Data]]:
+        """A gateway without settings records usage only if it has networks."""
+        gateways = Device.objects.filter(
+            site__in=site_ids, roles__contains=["wan.gateway"], stands_by=None, lan_settings=None
+        )
+        for site, name, count in gateways.values_list("site", "name", Count("lan_networks")):
+            yield site, {"gateway": name, "counts_usage": count > 0}

@@ -1,0 +1,141 @@
+"""What the forms of WAN objects add to those derived from their sections."""
+
+from dataclasses import replace
+from typing import Any
+from urllib.parse import urlencode
+
+from django import forms
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import redirect
+
+from apps.wan.lan.portal.renumbering import renumberings
+from apps.wan.lan.portal.selectors import LanStatus
+from apps.wan.pairs.portal.services import alternatives_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.config.changes.edits import Applied
+from nfvportal.portal.config.changes.forms import SectionForm
+from nfvportal.portal.config.renumbering import carrying_edits
+from nfvportal.portal.config.section import Data, Edit, object_url
+from nfvportal.portal.inventory.kernel_needs import kernel_warnings
+from nfvportal.portal.inventory.models import Device
+
+
+class NetworkForm(SectionForm):
+    """Warns of a kernel without VLANs, and offers to move what names a renumbered network's addresses."""
+
+    def extend(self) -> None:
+        """Add the warning and the offer."""
+        self.notices = kernel_warnings(
+            Device.objects.filter(name=(self.preset | self.stored).get("gateway", "")), ["wan.vlans"]
+        )
+        if self.row and "address" in self.fields:
+            carries = forms.BooleanField(
+                label="Move reservations, port forwards and rules along",
+                required=False,
+                initial=True,
+                help_text="If the prefix changes, each address in them keeps its place in the network.",
+            )
+            self.add_step("Renumbering", carries_addresses=carries)
+
+    def edits(self) -> list[Edit]:
+        """Also move those addresses. What the user or a rename changes takes precedence."""
+        edits = {(each.section, each.pk): each for each in super().edits()}
+        if self.cleaned_data.get("carries_addresses"):
+            changes = renumberings(self.row.gateway.site_id, self.stored, self.stored | self.values())
+            for each in carrying_edits(list(changes)):
+                given = edits.get((each.section, each.pk), each)
+                edits[each.section, each.pk] = replace(
+                    each, values=(each.values or {}) | (given.values or {})
+                )
+        return list(edits.values())
+
+
+class NeighbourForm(SectionForm):
+    """A BGP neighbour, whose password is optional."""
+
+    def extend(self) -> None:
+        """Offer to remove the password."""
+        if self.stored.get("password"):
+            self.add_step("", remove_password=forms.BooleanField(required=False))
+
+    def values(self) -> Data:
+        """Return an empty password to remove it."""
+        return ({"password": ""} if self.cleaned_data.get("remove_password") else {}) | super().values()
+
+
+class PolicyForm(SectionForm):
+    """A zone policy. A shared one can be saved as a copy, to which its sites then move in stages."""
+
+    def extend(self) -> None:
+        """Offer the copy."""
+        if self.row and (count := self.row.users.count()) > 1:
+            self.notices = [f"A change applies to {count:,} gateways at once, unless you stage it."]
+            help_text = "Optional. This policy stays as it is, and the next page moves its sites to the copy in stages."
+            self.add_step(
+                "Stages",
+                copy_name=forms.SlugField(
+                    label="Save as a copy named", max_length=64, required=False, help_text=help_text
+                ),
+            )
+
+    def edits(self) -> list[Edit]:
+        """Create the copy, or change the policy."""
+        if name := self.cleaned_data.get("copy_name"):
+            return [Edit(self.section.name, None, self.stored | self.values() | {"name": name})]
+        return super().edits()
+
+    def done(self, request: HttpRequest, applied: Applied) -> HttpResponse:
+        """Continue with the move to a copy."""
+        if name := self.cleaned_data.get("copy_name"):
+            query = {
+                "what": "wan.lan_settings:zone-policy",
+                "using": f"{self.section.name}:{self.row.pk}",
+                "zone_policy": name,
+            }
+            return redirect(f"/sites/change/?{urlencode(query)}")
+        return super().done(request, applied)
+
+
+class GatewayPolicyForm(PolicyForm):
+    """The policy of one gateway: a new one is selected for it, and a deleted one deselected."""
+
+    def __init__(self, *args: Any, gateway: Device) -> None:
+        super().__init__(*args)
+        self._status = LanStatus(gateway)
+        self.fields["name"].initial = gateway.site.name.replace(".", "-")
+
+    def edits(self) -> list[Edit]:
+        """Also select a new policy, unless another user has selected one meanwhile."""
+        return super().edits() + ([] if self.row else [self._selection(None, self.cleaned_data["name"])])
+
+    def deletion(self) -> list[Edit]:
+        """Also deselect it."""
+        is_used = self._status.settings.zone_policy == self.row
+        return super().deletion() + ([self._selection(self.row.name, None)] if is_used else [])
+
+    def _selection(self, old: str | None, new: str | None) -> Edit:
+        status = self._status
+        values = {"gateway": status.gateway.name, "zone_policy": new}
+        return Edit("wan.lan_settings", status.settings.pk, values, {"zone_policy": old})
+
+
+class HeadquartersForm(SectionForm):
+    """A branch's connection to one of its headquarters."""
+
+    def extend(self) -> None:
+        """Offer the removal of one among several."""
+        self.heading = f"Edit the connection to {self.row.gateway_b.site}"
+        self.page_links = [*self.page_links, ("All settings", object_url(self.section.name, self.row.pk))]
+        if self.row.headquarters_rank:
+            self.page_links = [*self.page_links, ("Delete", "?delete")]
+
+    def deletion(self) -> list[Edit]:
+        """Delete the pair with its links."""
+        if not (others := alternatives_of(self.row)):
+            raise InvalidInputError("", f"{self.row.gateway_b} is the only headquarters of this branch")
+        last = [Edit(self.section.name, others[0].pk, {"headquarters_rank": 0})] if len(others) == 1 else []
+        return [
+            *super().deletion(),
+            *(Edit("links", each.link_id, None) for each in self.row.links.all()),
+            *last,
+        ]

@@ -1,0 +1,182 @@
+"""The part of a gateway's spec that configures its own site."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from itertools import chain, filterfalse
+
+from django.db.models import Q
+
+from apps.wan.formats.lan_spec import (
+    HEADQUARTERS,
+    PROVIDERS,
+    Dhcp,
+    Dns,
+    Forward,
+    Host,
+    LanSpec,
+    Network,
+)
+from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.internet.engine.policy import MODES
+from apps.wan.lan.engine.values import headquarters_prefix, is_proxy_subnet, parse_range
+from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanReport, LanSettings, PortForward
+from apps.wan.pairs.portal.models import SitePair, VirtualSubnet
+from apps.wan.routing.portal.models import BgpNeighbour
+from apps.wan.shared.engine.site_prefixes import containing, is_default_route, without
+from apps.wan.zones.engine.rules import rules_of
+from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.site_networks import name_filters
+from nfvportal.portal.lists.selectors import current_digests
+
+
+def counts_usage(settings: LanSettings | None, *, has_networks: bool) -> bool:
+    """Whether a gateway counts. One that has no LAN settings at all does not, so that an upgrade starts no records."""
+    return settings.counts_usage if settings and settings.pk else has_networks
+
+
+def site_prefixes(names: Collection[str]) -> dict[str, tuple[str, ...]]:
+    """Return the networks of those of some sites that exist, without the branches that a remote prefix covers."""
+    if not names:
+        return {}
+    found: dict[str, set[str]] = {
+        name: set() for name in Site.objects.filter(name__in=names).values_list("name", flat=True)
+    }
+    subnets = VirtualSubnet.objects.filter(pair__gateway_a__site__name__in=names).exclude(
+        origin=VirtualSubnet.PROXY
+    )
+    for name, prefix in subnets.values_list("pair__gateway_a__site__name", "prefix"):
+        found[name].add(prefix)
+    remote = SitePair.objects.order_by().filter(gateway_b__site__name__in=names).distinct()
+    learned = BgpNeighbour.objects.filter(gateway__site__name__in=names)
+    branches = _branch_prefixes(names)
+    listed = {
+        (name, prefix)
+        for name, prefixes in remote.values_list("gateway_b__site__name", "remote_prefixes")
+        for prefix in filterfalse(is_default_route, prefixes)
+    }
+    for name, prefix in listed:
+        found[name].update(without(prefix, branches[name]))
+    for name, prefixes in learned.values_list("gateway__site__name", "accepted"):
+        found[name].update(prefix for prefix in prefixes if not is_default_route(prefix))
+    for row in LanNetwork.objects.filter(gateway__site__name__in=names).select_related("gateway__site"):
+        found[row.gateway.site.name].update(row.prefixes)
+    return {name: tuple(sorted(prefixes)) for name, prefixes in found.items()}
+
+
+def _branch_prefixes(names: Collection[str]) -> defaultdict[str, list[str]]:
+    """Return the virtual subnets and learned prefixes of the branches of each of some sites."""
+    found: defaultdict[str, list[str]] = defaultdict(list)
+    pairs = SitePair.objects.order_by().filter(gateway_b__site__name__in=names)
+    for name, prefix, learned in pairs.values_list(
+        "gateway_b__site__name", "subnets__prefix", "gateway_a__bgp_neighbours__accepted"
+    ):
+        found[name] += filter(None, (prefix, *(learned or ())))
+    return found
+
+
+class LanSpecs:
+    """The LAN settings of some gateways, read in a constant number of queries.
+
+    Args:
+        networks: of those gateways at least.
+        standing_by: those whose site has a standby gateway.
+    """
+
+    def __init__(
+        self,
+        gateway_ids: Collection[int],
+        networks: Mapping[int, Sequence[LanNetwork]],
+        standing_by: Collection[int],
+    ) -> None:
+        self._networks = networks
+        rows = LanSettings.objects.filter(gateway__in=gateway_ids).select_related("zone_policy")
+        self._settings = {row.gateway_id: row for row in rows}
+        policies = {row.zone_policy for row in self._settings.values() if row.zone_policy}
+        self._rules = {each.pk: rules_of(each.rules) for each in policies}
+        self._sites = site_prefixes(
+            {name for rules in self._rules.values() for each in rules for name in each.names("site")}
+        )
+        served = [pk for pk in gateway_ids if networks.get(pk)]
+        self._filters = name_filters({pk: {row.name: row.prefixes for row in networks[pk]} for pk in served})
+        named = {name for rules in self._rules.values() for each in rules for name in each.names("list")}
+        self._digests = current_digests(
+            named | {name for own in self._filters.values() for each in own for name in each.lists}
+        )
+        self._reservations: defaultdict[int, list[Host]] = defaultdict(list)
+        for row in DhcpReservation.objects.filter(gateway__in=served):
+            self._reservations[row.gateway_id].append(Host(row.mac, row.address, row.name))
+        reports = LanReport.objects.filter(gateway__in=set(served).intersection(standing_by))
+        self._leases = dict(reports.values_list("gateway", "leases"))
+        branches = SitePair.objects.filter(gateway_b__in=gateway_ids).values("gateway_a")
+        self._forwards: defaultdict[int, list[PortForward]] = defaultdict(list)
+        for forward in PortForward.objects.filter(
+            Q(gateway__in=gateway_ids) | Q(via=HEADQUARTERS, gateway__in=branches)
+        ):
+            self._forwards[forward.gateway_id].append(forward)
+
+    def spec(
+        self, gateway_id: int, pairs: Iterable[tuple[SitePair, PairSpec]], *, is_standby: bool
+    ) -> LanSpec:
+        """Return a gateway's spec. It omits reservations and forwards whose address is in no network of the site."""
+        networks, row = self._networks.get(gateway_id, ()), self._settings.get(gateway_id)
+        own = [each for network in networks for each in network.prefixes]
+        served = [network.prefixes[0] for network in networks if network.has_dhcp]
+        reserved = tuple(each for each in self._reservations[gateway_id] if containing(each.address, served))
+        relayed: dict[int, list[Forward]] = {}
+        for pair, spec in pairs:
+            own += (
+                spec.branch_prefixes
+                if spec.side == "a"
+                else filterfalse(is_default_route, pair.remote_prefixes)
+            )
+            if networks and spec.side == "b":
+                own.append(headquarters_prefix(gateway_id))
+            for each in self._forwards.get(pair.gateway_a_id, ()) if spec.side == "b" else ():
+                if (
+                    each.via == HEADQUARTERS
+                    and pair.internet_access in MODES
+                    and containing(each.target, spec.branch_prefixes)
+                ):
+                    relayed[each.pk] = [
+                        replace(one, name=f"{each.name}@{pair.name}", via=PROVIDERS)
+                        for one in _forwards(each)
+                    ]
+        forwards = [each for each in self._forwards.get(gateway_id, ()) if containing(each.target, own)]
+        rules = self._rules[row.zone_policy_id] if row and row.zone_policy_id else ()
+        named = {name for each in rules for name in each.names("site")}
+        leases = self._leases.get(gateway_id, ()) if is_standby else ()
+        filters = tuple(self._filters.get(gateway_id, ())) if row is None or row.has_resolver else ()
+        lists = {name for each in rules for name in each.names("list")}.union(
+            *(each.lists for each in filters)
+        )
+        return LanSpec(
+            networks=tuple(map(_network, networks)),
+            reservations=reserved,
+            leases=tuple(Host(each["mac"], each["address"], each["name"]) for each in leases),
+            dns=Dns(row.has_resolver, row.domain, tuple(row.name_servers), tuple(row.forwarded_domains))
+            if row
+            else Dns(),
+            rules=rules,
+            sites={name: prefixes for name, prefixes in self._sites.items() if name in named} or None,
+            forwards=tuple(chain(*map(_forwards, forwards), *relayed.values())),
+            proxy_addresses=tuple(
+                sorted({each[:-3] for each in own if is_proxy_subnet(each) and ":" not in each})
+            ),
+            counts_usage=counts_usage(row, has_networks=bool(networks)),
+            helpers=tuple(sorted(set(row.connection_helpers))) if row else (),
+            blocked_hosts=tuple(row.blocked_hosts) if row else (),
+            filters=filters,
+            lists={name: self._digests[name] for name in sorted(lists & self._digests.keys())} or None,
+        )
+
+
+def _network(row: LanNetwork) -> Network:
+    first, last = parse_range("dhcp_range", row.dhcp_range, row.address)
+    dhcp = Dhcp(first, last, row.lease_minutes, tuple(row.dhcp_options)) if row.has_dhcp else None
+    return Network(row.name, row.interface, row.address, row.zone, row.vlan or 0, row.address6, dhcp)
+
+
+def _forwards(row: PortForward) -> list[Forward]:
+    target = row.target, row.target_port or 0, tuple(row.sources), row.via
+    return [Forward(row.name, row.protocol, ports[0], ports[-1], *target) for ports in row.port_ranges]

@@ -1,0 +1,1 @@
+"""Site pairs: tunnels, probes and failover between two gateways."""

@@ -1,0 +1,1 @@
+"""``pairs``: what runs on the device."""

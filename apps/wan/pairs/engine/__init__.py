@@ -1,0 +1,1 @@
+"""``pairs``: decisions without clock, socket or database."""

@@ -1,0 +1,1 @@
+"""``pairs``: models, services and pages."""

@@ -1,0 +1,265 @@
+"""Configuration sections of ``wan``: site pairs and standby gateways."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from itertools import count
+from operator import itemgetter
+from typing import Any
+
+from django import forms
+from django.db.models import QuerySet
+from rest_framework import serializers
+
+from apps.wan.formats.pair_spec import MAX_SUBNETS
+from apps.wan.gateway.portal.specs import described_pairs
+from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL
+from apps.wan.internet.portal.specs import uses_mode
+from apps.wan.pairs.portal.default_subnets import defaults_choose
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.serializers import SitePairSerializer, StandbySerializer
+from apps.wan.pairs.portal.services import pair_delete, pair_fields, pair_fields_save
+from apps.wan.shared.portal import form_rows as rows
+from apps.wan.shared.portal.gateway_section import GatewaySection
+from apps.wan.shared.portal.kernel_warnings import enabling_warnings, pair_needs
+from apps.wan.standby.portal.models import Standby
+from apps.wan.standby.portal.services import standby_delete, standby_save
+from nfvportal.common.checks import fields_of, list_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.values import parse_flag, parse_whole
+from nfvportal.portal.accounts.access import Role
+from nfvportal.portal.config.schema import object_schema
+from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.inventory.guided_form import port_input
+from nfvportal.portal.web.pages import widgets
+from nfvportal.portal.web.pages.form_layout import Step
+from nfvportal.portal.web.pages.widgets import ListField
+
+MAX_INDEX = 255
+ROUTER_IDS = range(128, 256)
+
+
+class SitePairs(Section):
+    """Site pairs with their links, virtual subnets and options."""
+
+    serializer = SitePairSerializer
+    unordered = ("links",)
+    covers = ("wan.WanLink", "wan.VirtualSubnet")
+    reads = Role.VIEWER
+    site_paths = ("gateway_a__site", "gateway_b__site")
+    by_site = "read"
+    bulk_path = "gateway_a__site"
+    individual = ("virtual_subnets", "class_avoids", "headquarters_rank", "name_servers")
+    manual = "wan/options.md"
+    fixed = ("gateway_a", "gateway_b", "links")
+    labels = {"gateway_a": "Branch gateway", "gateway_b": "Headquarters gateway"}
+    steps = (
+        Step(
+            "Routes",
+            ["name", *fixed, "remote_prefixes", "headquarters_rank", "name_servers", "virtual_subnets"],
+        ),
+        Step(
+            "Internet",
+            [
+                "internet_access",
+                "internet_fallback",
+                "internet_balances",
+                "internet_targets",
+                "internet_inbound",
+                "internet_allows_ssh",
+                "internet_classes",
+            ],
+        ),
+        Step("QoS", ["traffic_classes", "call_copies", "class_limits", "class_matches", "class_avoids"]),
+        Step(
+            "Bonding",
+            [
+                "measures_rates",
+                "spreads_flows",
+                "has_tcp_proxy",
+                "proxies_ipv6",
+                "tcp_bypass",
+                "has_disjoint_paths",
+            ],
+        ),
+        Step(
+            "Failover", ["probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"]
+        ),
+        Step("Monitoring", ["has_fast_samples"]),
+    )
+    effects = "apps.wan.shared.portal.effects:ended_connections"
+    effect_fields = ("internet_access", "internet_classes")
+    address_fields, has_local_addresses = ("class_matches", "tcp_bypass"), True
+    loses = "failover history and bandwidth reservations"
+
+    def rows(self) -> QuerySet[SitePair]:
+        """Return all site pairs."""
+        return described_pairs()
+
+    def expand(self, row: SitePair | None, data: Data) -> Data:
+        """Complete the virtual subnets, which may be plain prefixes."""
+        if "virtual_subnets" not in data and (row is None or "links" not in data):
+            return data
+        stored = pair_fields(row) if row else {"links": [], "virtual_subnets": []}
+        links = data.get("links", stored["links"])
+        given = data.get("virtual_subnets", [subnet["prefix"] for subnet in stored["virtual_subnets"]])
+        subnets = subnets_complete(given, stored["virtual_subnets"], links if isinstance(links, list) else [])
+        return {**data, "virtual_subnets": subnets}
+
+    def normalise(self, name: str, value: Any) -> Any:
+        """Order the virtual subnets as they are stored."""
+        if name == "virtual_subnets":
+            return sorted(value, key=itemgetter("index"))
+        return super().normalise(name, value)
+
+    def save(self, row: SitePair | None, fields: Data) -> SitePair:
+        """Save the pair with its links and subnets, and warn of new options that a gateway cannot provide."""
+        needed_before = pair_needs(row) if row else ()
+        pair = pair_fields_save(entity=row or SitePair(), fields=fields, actor=self.actor)
+        self.warnings += enabling_warnings(pair, needed_before)
+        return pair
+
+    def delete(self, row: SitePair) -> None:
+        """Delete the pair."""
+        pair_delete(pair=row, actor=self.actor)
+
+    def schema(self) -> Data:
+        """Also allow plain prefixes as virtual subnets."""
+        schema = object_schema(self)
+        subnets = schema["properties"]["virtual_subnets"]
+        subnets["type"] = ["array", "string"]
+        subnets["items"] |= {"type": ["object", "string"], "required": ["prefix"]}
+        return schema
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the lists, and show the default targets."""
+        targets = ListField(help_text="IPv4 addresses pinged through each provider.")
+        targets.widget.attrs["placeholder"] = f"Default: {', '.join(SitePair().default_targets)}"
+        return {**rows.pair_rows(data.get("links", ())), "internet_targets": targets}
+
+    def page_of(self, row: SitePair) -> str:
+        """Return the branch's page."""
+        return f"/sites/{row.gateway_a.site_id}/wan/"
+
+    def dependents(self, row: SitePair) -> Iterator[str]:
+        """Name the connection, and its reservations."""
+        yield f"{row.gateway_a} loses its tunnels and routes to {row.gateway_b}. Its firewall stays."
+        if any(uses_mode(row, mode) for mode in (LOCAL, HEADQUARTERS)):
+            yield "If this is its last site pair, its hosts lose Internet access, and its port forwards stop."
+        yield from (
+            f"The bandwidth reservation {each.name} ends."
+            for each in row.reservations.filter(released_at=None)
+        )
+
+
+class StandbyConfigSerializer(StandbySerializer):
+    """An HA pair with its VRRP router ID."""
+
+    router_id = serializers.IntegerField(
+        required=False,
+        min_value=1,
+        max_value=255,
+        help_text="VRRP router ID on the LAN. Allocated if omitted.",
+    )
+
+    class Meta(StandbySerializer.Meta):
+        fields = (*StandbySerializer.Meta.fields, "router_id")  # type: ignore[assignment]
+
+
+class StandbyGateways(GatewaySection):
+    """Standby gateways and the addresses that they share with their primary."""
+
+    serializer = StandbyConfigSerializer
+    key = ("gateway",)
+    title = "standby gateway"
+    manual = "wan/options.md#standby-gateway"
+    port_fields = ("addresses",)
+    labels = {"device": "Standby", "addresses": "Shared addresses", "router_id": "Router ID"}
+
+    def rows(self) -> QuerySet[Standby]:
+        """Return all HA pairs."""
+        return Standby.objects.select_related("gateway", "device")
+
+    def represent(self, row: Standby) -> Data:
+        """Return the HA pair with the router ID that is in use."""
+        return {**super().represent(row), "router_id": row.vrrp_id}
+
+    def save(self, row: Standby | None, fields: Data) -> Standby:
+        """Save the HA pair."""
+        standby = row or Standby()
+        for name, value in fields.items():
+            setattr(standby, name, value)
+        if row is None and standby.router_id is None:
+            # The default follows from the row's ID, which differs between a diff and the apply.
+            taken = {each.vrrp_id for each in Standby.objects.filter(gateway__site=standby.gateway.site_id)}
+            standby.router_id = max(set(ROUTER_IDS) - taken, default=None)
+        return standby_save(standby=standby, actor=self.actor)
+
+    def delete(self, row: Standby) -> None:
+        """Delete the HA pair. Once VRRP has run, the standby must leave first, or it would claim the addresses."""
+        if row.device is not None:
+            if row.told:
+                raise InvalidInputError(
+                    "device", f"{row.device} is in service: apply `device: null` first, then prune"
+                )
+            self.save(row, {"device": None})
+        standby_delete(standby=row, actor=self.actor)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return rows for the addresses."""
+        port = widgets.Input("Interface", suggestions=list(port_input(data.get("gateway")).suggestions))
+        help_text = "LAN first. A change interrupts the site for a few seconds."
+        return {
+            "addresses": widgets.RowsField(
+                port, widgets.Input("Address", example="10.1.1.1/24"), is_ordered=True, help_text=help_text
+            )
+        }
+
+
+def subnets_complete(given: object, stored: Sequence[Data], links: Collection[Any]) -> list[Data]:
+    """Return virtual subnets with all their fields, in the order given.
+
+    A stored subnet keeps what the document omits. A new one gets the lowest free index. The first subnet of an IP
+    version becomes the default if that version is new or has lost its default.
+
+    Raises:
+        InvalidInputError: names the subnet and the field.
+    """
+    items = list_of(
+        "virtual_subnets", [given] if isinstance(given, str) else given, 0, MAX_SUBNETS, "subnets"
+    )
+    wanted = [_subnet(f"virtual_subnets[{at}]", item) for at, item in enumerate(items)]
+    taken = {subnet["index"] for subnet in wanted if "index" in subnet}
+    by_prefix = {subnet["prefix"]: subnet for subnet in stored}
+    by_index = {subnet["index"]: subnet for subnet in stored}
+    subnets = []
+    for subnet in wanted:
+        known = by_prefix.get(subnet["prefix"]) or by_index.get(subnet.get("index"), {})
+        kept = {
+            "index": None if known.get("index") in taken else known.get("index"),
+            "prefix": subnet["prefix"],
+            "is_default": known.get("is_default", False),
+            "home": known.get("home") if known.get("home") in links else None,
+        }
+        subnets.append(kept | subnet)
+    taken |= {subnet["index"] for subnet in subnets}
+    free = (index for index in count(1) if index not in taken)
+    for subnet in subnets:
+        subnet["index"] = subnet["index"] or next(free)
+    defaults_choose(subnets, wanted, stored)
+    return subnets
+
+
+def _subnet(field: str, item: object) -> Data:
+    """Return the fields that a document gives for one subnet."""
+    subnet = fields_of(
+        field,
+        {"prefix": item} if isinstance(item, str) else item,
+        required=("prefix",),
+        optional=("index", "is_default", "home"),
+    )
+    if not isinstance(subnet["prefix"], str):
+        raise InvalidInputError(f"{field}.prefix", "must be a prefix such as 10.1.1.0/24")
+    if "index" in subnet:
+        subnet["index"] = parse_whole(f"{field}.index", subnet["index"], 1, MAX_INDEX)
+    if "is_default" in subnet:
+        subnet["is_default"] = parse_flag(f"{field}.is_default", subnet["is_default"])
+    return subnet

@@ -1,0 +1,540 @@
+"""Site pairs, their links and what happens to them."""
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+
+from django.contrib.postgres.indexes import GistIndex, OpClass
+from django.core.exceptions import ValidationError
+from django.core.validators import MaxValueValidator, MinValueValidator
+from django.db import models
+from django.db.models.functions import Cast, Now
+
+from apps.wan.bonding.portal.models import BondingSettings
+from apps.wan.formats.pair_spec import MAX_RANK
+from apps.wan.internet.portal.models import InternetSettings
+from apps.wan.qos.engine.traffic_classes import SWITCHES
+from apps.wan.shared.portal.validators import (
+    validate_avoids,
+    validate_classes,
+    validate_limits,
+    validate_matches,
+    validate_name_servers,
+    validate_prefix,
+    validate_prefixes,
+)
+from apps.wan.standby.portal.models import Standby
+from nfvportal.portal.inventory.models import Device, Link, Site
+
+DIRECT_PROBE_INTERVAL_MS = 10
+# The jitter of Internet paths causes false failovers at the interval that suits leased lines.
+INTERNET_PROBE_INTERVAL_MS = 50
+PREFIX_AS_INET = Cast("prefix", models.GenericIPAddressField())
+
+
+def prefix_overlaps(prefixes: Iterable[str]) -> models.Q:
+    """Return a filter for the virtual subnets that overlap any of some prefixes or addresses."""
+    overlaps = (
+        models.Func(
+            PREFIX_AS_INET,
+            models.Value(prefix),
+            template="(%(expressions)s::inet)",
+            arg_joiner=" && ",
+            output_field=models.BooleanField(),
+        )
+        for prefix in prefixes
+    )
+    return models.Q(*overlaps, _connector=models.Q.OR)
+
+
+class SitePair(InternetSettings, BondingSettings):
+    """Two gateways and the WAN links between them.
+
+    Virtual subnets are on side ``a`` (the branch); ``remote_prefixes`` lie behind side ``b``.
+    """
+
+    name = models.SlugField(max_length=64, unique=True)
+    gateway_a = models.ForeignKey(
+        Device,
+        verbose_name="branch gateway (a)",
+        on_delete=models.PROTECT,
+        related_name="pairs_a",
+        help_text="The gateway of the virtual subnets, e.g. b1-gw.",
+    )
+    gateway_b = models.ForeignKey(
+        Device,
+        verbose_name="headquarters gateway (b)",
+        on_delete=models.PROTECT,
+        related_name="pairs_b",
+        help_text="The gateway of the remote prefixes, e.g. hq-gw. It can serve many site pairs.",
+    )
+    remote_prefixes = models.JSONField(
+        default=list,
+        blank=True,
+        validators=[validate_prefixes],
+        help_text='Prefixes that the branch reaches through the headquarters, e.g. ["10.20.0.0/24"].',
+    )
+    headquarters_rank = models.PositiveSmallIntegerField(
+        default=0,
+        db_default=0,
+        blank=True,
+        validators=[MaxValueValidator(MAX_RANK)],
+        help_text="1 for a branch's first headquarters, 2 for its backup. Such pairs share their virtual subnets and "
+        "Internet settings. 0: this pair has no alternative.",
+    )
+    probe_interval_ms = models.FloatField(
+        "probe interval (ms)",
+        blank=True,
+        db_default=DIRECT_PROBE_INTERVAL_MS,  # saving a pair chooses the default by its links
+        validators=[MinValueValidator(1), MaxValueValidator(1000)],
+        help_text=f"Default: {INTERNET_PROBE_INTERVAL_MS} with an Internet link, otherwise {DIRECT_PROBE_INTERVAL_MS}. "
+        "Raised automatically on gateways with many links.",
+    )
+    probe_multiplier = models.PositiveIntegerField(
+        "detect multiplier",
+        default=3,
+        validators=[MinValueValidator(2), MaxValueValidator(50)],
+        help_text="A link fails after this many probe intervals without a probe.",
+    )
+    probe_port = models.PositiveIntegerField(
+        default=3784,
+        validators=[MinValueValidator(1), MaxValueValidator(65535)],
+        help_text="UDP port of the probes, and TCP port of the proxy.",
+    )
+    probe_key_sealed = models.TextField(editable=False)
+    hold_base_s = models.FloatField(
+        "initial hold-down (s)", default=1, validators=[MinValueValidator(0), MaxValueValidator(600)]
+    )
+    hold_max_s = models.FloatField(
+        "maximum hold-down (s)", default=60, validators=[MinValueValidator(0), MaxValueValidator(3600)]
+    )
+    has_fast_samples = models.BooleanField(
+        "always send fast samples",
+        default=False,
+        db_default=False,
+        help_text="Also while the site is not watched and has no incident. Uses up to 3.5 GB of traffic a month.",
+    )
+
+    traffic_classes = models.JSONField(
+        "QoS classes",
+        default=list,
+        blank=True,
+        validators=[validate_classes],
+        help_text=f'Enabled classes, from {", ".join(SWITCHES)}, e.g. ["voice", "backup"].',
+    )
+    class_matches = models.JSONField(
+        "additional class matches",
+        default=list,
+        blank=True,
+        validators=[validate_matches],
+        help_text='Added to the built-in ports and DSCP values, e.g. ["voice=udp:5004-5010", "backup=10.20.0.7/32", '
+        '"interactive=name:erp.example.com"].',
+    )
+
+    class_avoids = models.JSONField(
+        "last-resort links",
+        default=list,
+        blank=True,
+        validators=[validate_avoids],
+        help_text='A class uses such a link only if no other works, e.g. ["backup=lte", "other=lte"].',
+    )
+    class_limits = models.JSONField(
+        "link thresholds",
+        default=list,
+        blank=True,
+        validators=[validate_limits],
+        help_text='Maximum RTT, loss, price or monthly metered volume, e.g. ["voice=150ms", "voice=1%", '
+        '"bulk=0.5/GB", "backup=20GB"]. A link beyond a threshold becomes a last resort.',
+    )
+    # ``class=link`` -> why the link does not keep the limits of the class now.
+    shortfalls = models.JSONField(default=dict, blank=True, editable=False)
+    call_copies = models.CharField(
+        "voice packet duplication",
+        max_length=8,
+        default="doubtful",
+        blank=True,
+        choices=[
+            ("never", "never"),
+            ("doubtful", "while the link is degraded"),
+            ("always", "always"),
+        ],
+        help_text="Send each voice packet over two links. The other gateway drops the duplicate.",
+    )
+    name_servers = models.JSONField(
+        "DHCP name servers",
+        default=list,
+        blank=True,
+        validators=[validate_name_servers],
+        help_text='If set, e.g. ["10.20.0.53"], the branch gateway serves DHCP from the upper half of the '
+        "default subnet and advertises all IPv6 subnets. It skips subnets that are networks of the site.",
+    )
+
+    # The newest map and its number, on rows of ``specs.described_pairs``; ``None``: there is none yet.
+    epoch: int | None
+    riding: dict[str, str] | None
+    # While the admin's form is checked.
+    chosen_links: Sequence[Link] = ()
+
+    class Meta:
+        ordering = ("name",)
+        constraints = [
+            models.CheckConstraint(
+                condition=~models.Q(gateway_a=models.F("gateway_b")), name="pair_has_two_gateways"
+            )
+        ]
+
+    def __str__(self) -> str:
+        return self.name
+
+    def clean(self) -> None:
+        """Refuse gateways that are one, or that no agent would probe for."""
+        for each in self._meta.fields:
+            if each.blank and each.has_default():
+                setattr(self, each.name, getattr(self, each.name) or each.get_default())
+        gateways = {"gateway_a": self.gateway_a_id, "gateway_b": self.gateway_b_id}
+        if None in gateways.values():
+            return  # the field says so itself
+        if self.gateway_a_id == self.gateway_b_id:
+            raise ValidationError({"gateway_b": "must differ from the branch gateway"})
+        for field in gateways:
+            device = getattr(self, field)
+            if Standby.objects.filter(device=device).exists():
+                raise ValidationError({field: f"{device.name} is a standby gateway: select its primary"})
+            if "wan.gateway" not in device.roles:
+                raise ValidationError(
+                    {field: f"{device.name} needs the role wan.gateway; assign it in the inventory"}
+                )
+
+    def matches_of(self, name: str) -> list[str]:
+        """Return what belongs to a class of traffic besides the usual."""
+        return [item.partition("=")[2] for item in self.class_matches if item.startswith(f"{name}=")]
+
+    def avoids_of(self, name: str) -> list[str]:
+        """Return the links that a class of traffic uses only when needed."""
+        items = dict.fromkeys([*self.class_avoids, *sorted(self.shortfalls)])
+        return [item.partition("=")[2] for item in items if item.startswith(f"{name}=")]
+
+
+class WanLink(models.Model):
+    """A WAN link of a site pair; its ends, rate and provider are in the inventory."""
+
+    pair = models.ForeignKey(SitePair, on_delete=models.CASCADE, related_name="links")
+    link = models.OneToOneField(
+        Link,
+        on_delete=models.PROTECT,
+        related_name="wan",
+        help_text="An inventory link between the two gateways.",
+        error_messages={"unique": "This link already belongs to a site pair; a link can only be in one."},
+    )
+    # ``events.DrainData`` while the link is drained.
+    drain = models.JSONField(null=True, blank=True, editable=False)
+    # The branch gateway's last report on the link's Internet provider; see ``internet/portal/services.py``.
+    provider_report = models.JSONField(default=dict, db_default={}, blank=True, editable=False)
+    # When a gateway first said that it works. Until then it is being set up, and cannot fail.
+    first_up_at = models.DateTimeField(null=True, blank=True, editable=False)
+    # Of its newest ``MeasuredRate``.
+    measured_up_bps = models.BigIntegerField(null=True, blank=True, editable=False)
+    measured_down_bps = models.BigIntegerField(null=True, blank=True, editable=False)
+
+    class Meta:
+        verbose_name = "WAN link"
+        ordering = ("pair__name", "-link__capacity_bps", "link__name")
+
+    def __str__(self) -> str:
+        return f"site pair {self.pair.name} ({self.link.name})"
+
+
+class DrillState(models.TextChoices):
+    """How far a drill is."""
+
+    PLANNED = "planned"
+    RUNNING = "running"
+    OVER = "over"
+    CANCELLED = "cancelled"
+
+
+class Drill(models.Model):
+    """A link that is cut on purpose. ``starts_at`` becomes when it really began; ``words`` say why it was cancelled."""
+
+    wan_link = models.ForeignKey(WanLink, on_delete=models.CASCADE, related_name="drills")
+    starts_at = models.DateTimeField()
+    duration_s = models.PositiveIntegerField()
+    state = models.CharField(max_length=16, choices=DrillState.choices, default=DrillState.PLANNED)
+    words = models.CharField(max_length=200, blank=True, default="")
+    actor = models.CharField(max_length=150)
+
+    class Meta:
+        verbose_name = "failover test"
+        ordering = ("-starts_at", "-id")
+
+    def __str__(self) -> str:
+        return f"failover test of {self.wan_link.link.name}"
+
+    @property
+    def ends_at(self) -> datetime:
+        """When the link delivers again."""
+        return self.starts_at + timedelta(seconds=self.duration_s)
+
+
+class ClassMonth(models.Model):
+    """What a class of traffic carried over a link in a month, as the branch sees it; the link as in ``FormerLink``."""
+
+    link_number = models.BigIntegerField()
+    month = models.DateTimeField()
+    name = models.CharField(max_length=64)
+    rx_bytes = models.BigIntegerField()
+    tx_bytes = models.BigIntegerField()
+
+    class Meta:
+        constraints = [
+            models.UniqueConstraint(fields=["month", "link_number", "name"], name="class_once_a_month")
+        ]
+
+    def __str__(self) -> str:
+        return f"{self.name} in {self.month:%Y-%m}"
+
+
+class FormerLink(models.Model):
+    """What reports need of a link that was taken out of its site pair, or went with it.
+
+    Its number is that of the ``WanLink``, which its hours keep; put back at the same site, the link gets it again.
+    ``failures`` are from when to when, in epoch seconds.
+    """
+
+    number = models.BigIntegerField(primary_key=True)
+    name = models.CharField(max_length=64)
+    pair = models.CharField(max_length=64)
+    site = models.ForeignKey(Site, on_delete=models.CASCADE, related_name="+")
+    headquarters = models.ForeignKey(Site, on_delete=models.CASCADE, related_name="+")
+    provider = models.CharField(max_length=100, blank=True)
+    capacity_bps = models.BigIntegerField()
+    failures = models.JSONField(default=list)
+    left_at = models.DateTimeField()
+
+    class Meta:
+        ordering = ("-left_at",)
+
+    def __str__(self) -> str:
+        return f"{self.name}, until {self.left_at:%Y-%m-%d}"
+
+
+class VirtualSubnet(models.Model):
+    """A subnet of side ``a`` that rides on one link at a time. Index 1 is where single-path traffic lives."""
+
+    # The portal keeps those of LAN networks, and single addresses with which the TCP proxy uses every link.
+    USER, NETWORK, PROXY = "", "network", "proxy"
+
+    pair = models.ForeignKey(SitePair, on_delete=models.CASCADE, related_name="subnets")
+    index = models.PositiveSmallIntegerField(validators=[MinValueValidator(1), MaxValueValidator(255)])
+    prefix = models.CharField(
+        max_length=43, validators=[validate_prefix], help_text="A subnet of the branch, e.g. 10.1.1.0/24."
+    )
+    is_default = models.BooleanField(default=False, help_text="The subnet of hosts without MPTCP.")
+    origin = models.CharField(max_length=8, blank=True, default=USER, db_default=USER, editable=False)
+    home = models.ForeignKey(
+        WanLink,
+        verbose_name="preferred link",
+        null=True,
+        blank=True,
+        on_delete=models.SET_NULL,
+        related_name="home_of",
+    )
+
+    class Meta:
+        ordering = ("pair__name", "index")
+        constraints = [models.UniqueConstraint(fields=["pair", "index"], name="subnet_index_once_per_pair")]
+        indexes = [GistIndex(OpClass(PREFIX_AS_INET, name="inet_ops"), name="subnet_prefix_overlap")]
+
+    def __str__(self) -> str:
+        return f"{self.prefix} ({self.index})"
+
+    @property
+    def is_single_path(self) -> bool:
+        """Whether its hosts may lack Multipath TCP."""
+        return self.is_default or self.origin == self.NETWORK
+
+    @property
+    def follows_default(self) -> bool:
+        """Whether it is a further LAN network, which prefers the default subnet's link instead of its own."""
+        return self.origin == self.NETWORK and not self.is_default
+
+
+class MapEpoch(models.Model):
+    """Which link carried which virtual subnet from a moment on; ``mapping`` is index (as text) -> link name."""
+
+    pair = models.ForeignKey(SitePair, on_delete=models.CASCADE, related_name="epochs")
+    number = models.PositiveIntegerField()
+    created_at = models.DateTimeField(db_default=Now())
+    mapping = models.JSONField()
+    reason = models.CharField(max_length=200)
+    actor = models.CharField(max_length=150)
+
+    class Meta:
+        verbose_name = "subnet map"
+        ordering = ("-id",)
+        constraints = [models.UniqueConstraint(fields=["pair", "number"], name="epoch_number_once_per_pair")]
+
+    def __str__(self) -> str:
+        return f"{self.pair} map {self.number}"
+
+
+class LinkState(models.Model):
+    """What one gateway last said about one link.
+
+    ``mtu_bytes`` is how large packets may be on their way from it, where that is less than its interface takes.
+    """
+
+    wan_link = models.ForeignKey(WanLink, on_delete=models.CASCADE, related_name="states")
+    device = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="+")
+    state = models.CharField(max_length=16)
+    direction = models.CharField(max_length=8, blank=True, default="")
+    since = models.DateTimeField()
+    mtu_bytes = models.PositiveIntegerField(null=True, blank=True)
+    updated_at = models.DateTimeField(auto_now=True)
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["wan_link", "device"], name="state_once_per_gateway")]
+
+    def __str__(self) -> str:
+        return f"{self.wan_link} {self.state} ({self.device})"
+
+
+class TunnelEnd(models.Model):
+    """What one gateway last said about its end of a link's WireGuard tunnel; the other end needs its public key.
+
+    ``endpoint`` is where it sees the other end, ``handshake_at`` when both last agreed on keys.
+    """
+
+    wan_link = models.ForeignKey(WanLink, on_delete=models.CASCADE, related_name="tunnel_ends")
+    device = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="+")
+    public_key = models.CharField(max_length=44)
+    is_up = models.BooleanField()
+    endpoint = models.CharField(max_length=53, blank=True, default="")
+    handshake_at = models.DateTimeField(null=True, blank=True)
+
+    class Meta:
+        constraints = [models.UniqueConstraint(fields=["wan_link", "device"], name="tunnel_end_once")]
+
+    def __str__(self) -> str:
+        return f"{self.wan_link} ({self.device})"
+
+
+class ProxyUse(models.Model):
+    """How many connections the TCP proxy of a site pair carries, as the branch's gateway last said.
+
+    ``None``: it takes none, since the headquarters' gateway does not answer.
+    """
+
+    pair = models.OneToOneField(
+        SitePair, on_delete=models.CASCADE, primary_key=True, related_name="proxy_use"
+    )
+    at = models.DateTimeField()
+    connection_count = models.PositiveIntegerField(null=True)
+
+    def __str__(self) -> str:
+        return f"{self.pair}: {self.connection_count}"
+
+
+class ClassRates(models.Model):
+    """What each class of traffic sends over each link, as one gateway last said: rows of ``rows.CLASSES``."""
+
+    device = models.OneToOneField(Device, on_delete=models.CASCADE, primary_key=True, related_name="+")
+    at = models.DateTimeField()
+    rates = models.JSONField(default=list)
+
+    def __str__(self) -> str:
+        return f"{self.device} at {self.at:%H:%M:%S}"
+
+
+class LinkLatest(models.Model):
+    """The newest measurement of a link by side ``a``. ``peer_rx_bps`` leaves out the uplink's other traffic."""
+
+    wan_link = models.OneToOneField(
+        WanLink, on_delete=models.CASCADE, primary_key=True, related_name="latest"
+    )
+    at = models.DateTimeField()
+    rtt_ms = models.FloatField(null=True)
+    jitter_ms = models.FloatField(null=True)
+    loss_ratio = models.FloatField(null=True)
+    rx_bps = models.FloatField(null=True)
+    tx_bps = models.FloatField(null=True)
+    peer_rx_bps = models.FloatField(null=True)
+    interval_s = models.FloatField(null=True)
+    mean_loss_ratio = models.FloatField(null=True)  # a moving average, since the link last came up
+
+    def __str__(self) -> str:
+        return f"{self.wan_link} at {self.at:%H:%M:%S}"
+
+
+class HostSubflows(models.Model):
+    """The live subflows of one host, as it last listed them."""
+
+    device = models.OneToOneField(Device, on_delete=models.CASCADE, primary_key=True, related_name="+")
+    at = models.DateTimeField()
+    flows = models.JSONField(default=list)
+
+    def __str__(self) -> str:
+        return f"{self.device}: {len(self.flows)} subflows"
+
+
+class SubflowLink(models.Model):
+    """The link by which a branch gateway last forwarded an MPTCP subflow. ``local`` is the end at the branch."""
+
+    pair = models.ForeignKey(SitePair, on_delete=models.CASCADE, related_name="+", db_index=False)
+    local = models.CharField(max_length=45)
+    local_port = models.PositiveIntegerField()
+    remote = models.CharField(max_length=45)
+    remote_port = models.PositiveIntegerField()
+    wan_link = models.ForeignKey(WanLink, on_delete=models.CASCADE, related_name="+")
+    is_separated = models.BooleanField(default=False)
+    at = models.DateTimeField()
+
+    class Meta:
+        constraints = [
+            models.UniqueConstraint(
+                fields=["pair", "local", "local_port", "remote", "remote_port"], name="subflow_link_once"
+            )
+        ]
+        indexes = [models.Index(fields=["pair", "-at"], name="subflow_link_newest")]
+
+    def __str__(self) -> str:
+        return f"{self.local}:{self.local_port} to {self.remote}:{self.remote_port}"
+
+
+class FailoverEvent(models.Model):
+    """One failure of one link, however many gateways reported it: open until the link is back.
+
+    ``reports`` holds what each gateway said. Times are those of the gateway that acted first. ``counted_by`` says who
+    counted what it cost: ``hosts``, ``gateways``, or nobody.
+    """
+
+    wan_link = models.ForeignKey(WanLink, on_delete=models.CASCADE, related_name="failovers")
+    direction = models.CharField(max_length=8)
+    fault_at = models.DateTimeField(null=True, blank=True)
+    last_heard_at = models.DateTimeField()
+    detected_at = models.DateTimeField()
+    acted_at = models.DateTimeField()
+    detection_ms = models.FloatField()
+    action_ms = models.FloatField()
+    transport_ms = models.FloatField(null=True, blank=True)
+    lost_ms = models.FloatField(null=True, blank=True)
+    stall_ms = models.FloatField(null=True, blank=True)
+    counted_by = models.CharField(max_length=8, blank=True, default="")
+    cost_due_at = models.DateTimeField(null=True, blank=True, db_index=True)
+    is_drill = models.BooleanField(default=False)
+    moves = models.JSONField(default=list)
+    reports = models.JSONField(default=dict)
+    restored_at = models.DateTimeField(null=True, blank=True)
+    acknowledged_at = models.DateTimeField(null=True, blank=True)
+    acknowledged_by = models.CharField(max_length=150, blank=True, default="")
+
+    class Meta:
+        ordering = ("-detected_at", "-id")
+        constraints = [
+            models.UniqueConstraint(
+                fields=["wan_link"], condition=models.Q(restored_at=None), name="one_open_failover_per_link"
+            )
+        ]
+        indexes = [models.Index(fields=["-detected_at", "-id"], name="failover_newest")]
+
+    def __str__(self) -> str:
+        return f"{self.wan_link} at {self.detected_at:%Y-%m-%d %H:%M:%S}"

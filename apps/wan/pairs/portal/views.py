@@ -1,0 +1,98 @@
+"""The list of site pairs, and the form that adds a site."""
+
+import time
+from typing import Any, Final
+
+from django.contrib.auth.models import User
+from django.db.models import Count, Exists, OuterRef, Q
+from django.http import HttpRequest, HttpResponse
+from django.shortcuts import get_object_or_404, redirect, render
+
+from apps.wan.bonding.portal.host_specs import host_files
+from apps.wan.gateway.portal.site_forms import BranchForm, BranchTableForm, FirstSiteForm
+from apps.wan.pairs.portal.branch_import import branch_import_start
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.pair_lines import STATES, lines_verdict, pair_lines
+from apps.wan.pairs.portal.selectors import pairs_of
+from apps.wan.shared.portal.host_addresses import pair_url
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.accounts.access import Role, role_required, within_sites
+from nfvportal.portal.accounts.drafts import page_form
+from nfvportal.portal.inventory.enrolment import join_line, portal_url
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
+
+# A longer table of branches is imported by a job.
+MAX_BRANCHES_AT_ONCE: Final = 20
+# As headquarters; the gateways of branches come last.
+MAX_GATEWAYS_OFFERED: Final = 200
+COLUMNS: Final = (
+    Column("Site pair", "name", lambda line: line.pair["name"]),
+    Column("State", "state", "rank"),
+    Column("Links", "links", lambda line: len(line.pair["links"])),
+    Column("Throughput", "throughput", "throughput_bps", is_number=True),
+    Column("Details"),
+)
+CHOICES: Final = (Choice("State", "state", "state", STATES),)
+
+
+@role_required(Role.VIEWER, by_site=True)
+def pair_list(request: HttpRequest) -> HttpResponse:
+    """Show how many site pairs are in which state, and one page of them, worst first."""
+    lines = pair_lines(pairs_of(request.user), time.time())
+    state, summary = lines_verdict(lines)
+    listing = listing_of(request, lines, COLUMNS, find_in=["text"], choices=CHOICES)
+    pairs = SitePair.objects.filter(name__in=[line.pair["name"] for line in listing.page])
+    ends = pairs.values_list("name", "gateway_a__site", "gateway_b__site")
+    urls = {name: pair_url(request.user, name, (branch, hub)) for name, branch, hub in ends}
+    rows = [(line, urls.get(line.pair["name"], "")) for line in listing.page]
+    shown = {"listing": listing, "rows": rows, "total": len(lines), "state": state, "summary": summary}
+    return render(request, "wan/index.html", shown)
+
+
+@role_required(Role.ADMIN)
+def site_add(request: HttpRequest) -> HttpResponse:
+    """Add a site by one form, and show the line that makes a machine its gateway. The first is the headquarters."""
+    joined = Device.objects.filter(roles__contains=["wan.gateway"]).exclude(interfaces=None)
+    is_branch = Exists(SitePair.objects.filter(gateway_a=OuterRef("pk")))
+    counted = joined.filter(standby_for=None).annotate(branch_count=Count("pairs_b"))
+    ranked = counted.filter(Q(branch_count__gt=0) | ~is_branch).order_by("-branch_count", "name")
+    gateways = list(ranked[:MAX_GATEWAYS_OFFERED])
+    is_first = not gateways or "headquarters" in request.GET
+    kind = FirstSiteForm if is_first else BranchForm
+    is_table = "table" in request.POST or bool(request.POST.get("kept"))
+    many = BranchTableForm(request.POST, request.FILES) if is_table else BranchTableForm()
+    form = page_form(request, lambda data: kind(gateways, None if many.is_bound else data))
+    preview: dict[str, Any] = {}
+    if "_refresh" in request.POST:
+        form.errors.clear()
+    elif many.is_valid() and many.cleaned_data["dry_run"]:
+        preview = many.preview(request.user)
+    elif many.is_valid() and len(many.bodies) > MAX_BRANCHES_AT_ONCE:
+        assert isinstance(request.user, User)
+        return redirect(
+            "job", branch_import_start(bodies=many.bodies, user=request.user, lines=many.lines).id
+        )
+    elif many.is_valid() and (pairs := many.save(request.user)):
+        lines = [(pair.gateway_a, join_line(portal_url(request), code)) for pair, code in pairs]
+        return render(request, "wan/sites_added.html", {"lines": lines})
+    elif request.method == "POST" and form.is_valid() and (added := form.save(request.user)):
+        gateway, page, code = added
+        shown = {"gateway": gateway, "page": page, "join_line": join_line(portal_url(request), code)}
+        return render(request, "wan/site_added.html", shown)
+    return render(
+        request,
+        "wan/site_add.html",
+        {"form": form, "many": many, "is_first": is_first, "table_preview": preview},
+    )
+
+
+@role_required(Role.VIEWER, by_site=True)
+def host_settings_page(request: HttpRequest, name: str) -> HttpResponse:
+    """Show the files that let a host use all links without our agent."""
+    device = get_object_or_404(within_sites(Device.objects.all(), request.user, "site"), name=name)
+    try:
+        files, problem = host_files(device), ""
+    except InvalidInputError as error:
+        files, problem = [], str(error)
+    return render(request, "wan/host_settings.html", {"device": device, "files": files, "problem": problem})

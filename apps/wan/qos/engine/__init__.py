@@ -1,0 +1,1 @@
+"""``qos``: decisions without clock, socket or database."""

@@ -1,0 +1,1 @@
+"""``qos``: models, services and pages."""

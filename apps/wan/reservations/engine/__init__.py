@@ -1,0 +1,1 @@
+"""``reservations``: decisions without clock, socket or database."""

@@ -1,0 +1,1 @@
+"""``reservations``: models, services and pages."""

@@ -1,0 +1,1 @@
+"""BGP, and routes between branches."""

@@ -1,0 +1,1 @@
+"""``routing``: decisions without clock, socket or database."""

@@ -1,0 +1,1 @@
+"""``routing``: models, services and pages."""

@@ -1,0 +1,82 @@
+"""Configuration sections for routing between sites."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any
+
+from django.db.models import QuerySet
+
+from apps.wan.routing.portal.api import BgpNeighbourSerializer, GatewayRoutingSerializer
+from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.services import neighbour_save, routing_delete, routing_save
+from apps.wan.routing.portal.site_routes import routing_lock
+from apps.wan.shared.portal.gateway_section import GatewaySection
+from nfvportal.portal.accounts.sealing import can_unseal
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.section import Data
+
+
+class _RoutingSection(GatewaySection):
+    manual = "wan/routing.md"
+
+    def delete(self, row: Any) -> None:
+        """Delete with an audit entry."""
+        routing_delete(row=row, actor=self.actor)
+
+    @contextmanager
+    def batch(self, count: int) -> Iterator[None]:
+        """Take the routing lock before a row is locked, in the same order as a gateway's report."""
+        routing_lock()
+        yield
+
+    def page_of(self, row: Any) -> str:
+        """Return the gateway's routing page."""
+        return f"/sites/{row.gateway.site_id}/lan/#routing"
+
+
+class RoutingSettings(_RoutingSection):
+    """Branch-to-branch routing and public addresses of headquarters gateways."""
+
+    serializer = GatewayRoutingSerializer
+    key = ("gateway",)
+    title = "headquarters setting"
+    port_fields = ("public_addresses",)
+
+    def rows(self) -> QuerySet[GatewayRouting]:
+        """Return the settings of all gateways that have any."""
+        return GatewayRouting.objects.select_related("gateway")
+
+    def save(self, row: GatewayRouting | None, fields: Data) -> GatewayRouting:
+        """Save the settings."""
+        return routing_save(routing=row or GatewayRouting(), fields=fields, actor=self.actor)
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn that turning branch-to-branch routing off ends connections."""
+        for each in (each for each in records if each.section == "wan.gateway_routing"):
+            is_off = each.action == "delete" or each.after.get("connects_branches") is False
+            if is_off and each.before.get("connects_branches"):
+                yield f"Open connections between the branches of {each.key[0]} end."
+
+
+class BgpNeighbours(_RoutingSection):
+    """LAN routers that exchange prefixes with a gateway by BGP."""
+
+    serializer = BgpNeighbourSerializer
+    key = ("gateway", "address")
+    secrets = bound_secrets = ("password",)
+    bound_to = ("address",)
+    bulk_path = "gateway__site"
+    form = "apps.wan.lan.portal.forms:NeighbourForm"
+
+    def rows(self) -> QuerySet[BgpNeighbour]:
+        """Return all neighbours."""
+        return BgpNeighbour.objects.select_related("gateway")
+
+    def represent(self, row: BgpNeighbour) -> Data:
+        """Add the write-only password, unless its key is lost."""
+        return {**super().represent(row), "password": row.password if can_unseal(row.password_sealed) else ""}
+
+    def save(self, row: BgpNeighbour | None, fields: Data) -> BgpNeighbour:
+        """Save the neighbour."""
+        return neighbour_save(neighbour=row or BgpNeighbour(), fields=fields, actor=self.actor)

@@ -1,1 +1,0 @@
-"""Writes of ``wan``, one file per noun."""

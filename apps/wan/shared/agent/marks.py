@@ -1,0 +1,42 @@
+"""The marks and tables of subnets, reservations and providers. A mark is also the number of its routing table."""
+
+from typing import Final
+
+from apps.wan.formats.pair_spec import PairSpec, Tunnel
+from apps.wan.reservations.engine.grants import MAX_PER_PAIR
+from nfvportal.datapath.linux.numbers import (
+    CARRIER_MARKS,
+    INTERNET_CONNECTIONS,
+    RESERVATION_MARKS,
+    SITE_TABLES,
+)
+
+IS_RESERVED: Final = f"meta mark {RESERVATION_MARKS[0]:#x}-{RESERVATION_MARKS[-1]:#x}"
+# The port of a tunnel is at least 10,000, which leaves the numbers below for other uses.
+LEAST_PORT: Final = 10_000
+PROVIDER_MARKS: Final = f"{INTERNET_CONNECTIONS[LEAST_PORT]:#x}-{INTERNET_CONNECTIONS[-1]:#x}"
+
+# Of Internet connections through the headquarters.
+HEADQUARTERS_MARK: Final = INTERNET_CONNECTIONS[1]
+# Of packets from inside to the public address of a port forward. It selects no routing table.
+HAIRPIN_MARK: Final = INTERNET_CONNECTIONS[4]
+
+
+def id_of(number: int, index: int) -> int:
+    """Return the number of a virtual subnet's nexthop and table, by the number of its site pair."""
+    return SITE_TABLES[256 * number + index]
+
+
+def carrier_mark(pair: PairSpec, index: int) -> int:
+    """Return the mark of packets that take the route of one of ``pair.carriers``. A headquarters shares the marks."""
+    return id_of(pair.number, index) if pair.side == "a" else CARRIER_MARKS[index]
+
+
+def mark_of(pair: PairSpec, slot: int) -> int:
+    """Return a reservation's mark. A headquarters shares marks between pairs, because routing rules are a list."""
+    return RESERVATION_MARKS[slot + (MAX_PER_PAIR * pair.number if pair.side == "a" else 0)]
+
+
+def provider_mark(tunnel: Tunnel) -> int:
+    """Return the mark of connections that use the provider below a tunnel."""
+    return INTERNET_CONNECTIONS[tunnel.port]

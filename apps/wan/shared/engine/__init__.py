@@ -1,0 +1,1 @@
+"""``shared``: decisions without clock, socket or database."""

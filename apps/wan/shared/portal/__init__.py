@@ -1,0 +1,1 @@
+"""``shared``: models, services and pages."""

@@ -1,0 +1,88 @@
+"""Asks gateways which of their open connections a change of the LAN or of Internet access would end."""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from django.db.models import Q
+
+from apps.wan.formats.lan_spec import EndedConnections
+from apps.wan.gateway.portal.specs import gateway_specs
+from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL
+from apps.wan.internet.portal.specs import uses_mode
+from apps.wan.lan.portal.selectors import LanStatus
+from apps.wan.pairs.portal.models import SitePair
+from nfvportal.common import wire
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.records import record
+from nfvportal.plugins import Cell, SitePanel
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
+from nfvportal.portal.inventory.models import Device, DeviceStatus
+
+MAX_ASKED: Final = 25
+_OF_GATEWAYS: Final = ("wan.networks", "wan.port_forwards", "wan.lan_settings")
+
+
+def ended_connections(records: Sequence[ChangeRecord]) -> list[Callable[[], SitePanel]]:
+    """Compute the changed specs; see ``Section.effects``."""
+    names = [each.key[0] for each in records if each.section in _OF_GATEWAYS]
+    policies = [each.object_id for each in records if each.section == "wan.zone_policies"]
+    pairs = SitePair.objects.filter(
+        pk__in=[
+            each.object_id for each in records if each.section == "wan.site_pairs" and each.action == "update"
+        ]
+    )
+    modes = {
+        pair.gateway_a_id: [mode for mode in (LOCAL, HEADQUARTERS) if uses_mode(pair, mode)] for pair in pairs
+    }
+    rows = Device.objects.filter(
+        Q(name__in=names) | Q(pk__in=modes) | Q(lan_settings__zone_policy__in=policies)
+    )
+    gateways = sorted(rows, key=lambda each: each.status != DeviceStatus.ONLINE)
+    asked = gateways[:MAX_ASKED]
+    lans = {
+        each.pk: (spec or {}).get("lan", {}) for each, spec in zip(asked, gateway_specs(asked), strict=True)
+    }
+    return [partial(_panel, lans, modes, len(gateways) - len(asked))] if asked else []
+
+
+def _panel(
+    lans: Mapping[int, Mapping[str, Any]], modes: Mapping[int, list[str]], skipped_count: int
+) -> SitePanel:
+    questions, rows, unknown = {}, [], []
+    for gateway in Device.objects.filter(pk__in=lans):
+        lan = {
+            name: value for name, value in lans[gateway.pk].items() if name not in ("reservations", "leases")
+        }
+        lan["filters"] = [{"allowed": dict.fromkeys(each["allowed"], ())} for each in lan.get("filters", ())]
+        active = gateway.standby.at_work if hasattr(gateway, "standby") else gateway
+        questions[gateway] = Question(
+            active,
+            wire.PREVIEW_CHANGE,
+            {"role": "wan.gateway", "spec": {"lan": lan, "internet_modes": modes.get(gateway.pk)}},
+        )
+    for gateway, question in questions.items():
+        try:
+            answer = record(EndedConnections)(f"the answer of {gateway}", question.answer())
+        except (NoAnswerError, InvalidInputError) as error:
+            unknown.append(str(error))
+            continue
+        if answer.is_partial:
+            unknown.append(f"{gateway} has more connections than it can list.")
+        if answer.lacks_list:
+            unknown.append(f"{gateway} does not have the block list yet, so its matches are not listed.")
+        names = {each["address"]: each["name"] for each in LanStatus(gateway).leases()}
+        for each in answer.ended:
+            ends = (f"{names[one]} ({one})" if names.get(one) else one for one in (each.client, each.server))
+            rows.append(list(map(Cell, (gateway.name, *ends, each.service, str(each.count)))))
+    if skipped_count:
+        unknown.insert(0, f"{skipped_count:,} more gateways were not asked.")
+    more = f" And {len(unknown) - 3} more." if len(unknown) > 3 else ""
+    return SitePanel(
+        "Open connections that would end",
+        ("Gateway", "Client", "Server", "Service", "Connections"),
+        rows,
+        empty="" if unknown else "None.",
+        warning=f"Unknown: {' '.join(unknown[:3])}{more}" if unknown else "",
+    )

@@ -1,0 +1,1 @@
+"""``standby``: models, services and pages."""

@@ -1,0 +1,1 @@
+"""A gateway's lines to Internet providers."""

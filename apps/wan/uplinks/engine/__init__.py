@@ -1,0 +1,1 @@
+"""``uplinks``: decisions without clock, socket or database."""

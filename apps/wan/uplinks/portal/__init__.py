@@ -1,0 +1,1 @@
+"""``uplinks``: models, services and pages."""

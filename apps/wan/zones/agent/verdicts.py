@@ -1,0 +1,154 @@
+"""What the rules of ``rules.py`` decide for a connection, without installing them."""
+
+from collections.abc import Iterable
+from functools import cache
+from ipaddress import ip_network
+from typing import Final, NamedTuple
+
+from apps.wan.formats.dns_views import filters_of, view_of
+from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
+from apps.wan.formats.lan_spec import PROTOCOLS, Forward
+from apps.wan.shared.engine.addresses import of_version, version_of
+from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.zones.agent.dns_rules import DOT_PORT
+from apps.wan.zones.agent.rules import Site
+from apps.wan.zones.engine.rules import INTERNET_ONLY, ISOLATED, TRUSTED, Endpoint, ZoneRule
+from nfvportal.common.inputs.services import Service
+from nfvportal.datapath.linux.dns import DNS_PORT
+
+# In place of an interface; no real one has such a name.
+GATEWAY, LINK = "the gateway", "a WAN link"
+_DHCP_PORTS: Final = (67, 68, 546, 547)
+
+
+class End(NamedTuple):
+    """A host, and the interface behind which it is."""
+
+    address: str
+    interface: str
+    mac: str = ""
+
+
+class Opened(NamedTuple):
+    """A connection after destination NAT. ``public_port`` is the port before that, or 0 without it."""
+
+    client: End
+    server: End
+    protocol: str
+    port: int
+    public_port: int = 0
+
+
+def reaches(forward: Forward, opened: Opened) -> bool:
+    """Whether a connection is one to the target of a forward."""
+    services = (Service(each, forward.target_ports) for each in PROTOCOLS[forward.protocol])
+    return opened.server.address == forward.target and _is_among(services, opened)
+
+
+def _is_among(services: Iterable[Service], opened: Opened) -> bool:
+    ranges = ((ports or "0-65535").split("-") for protocol, ports in services if protocol == opened.protocol)
+    return any(int(ends[0]) <= opened.port <= int(ends[-1]) for ends in ranges)
+
+
+class Policy:
+    """The zones and rules of a site."""
+
+    def __init__(self, site: Site) -> None:
+        self._site, self._lan, inside = site, site.lan, site.inside
+        self._zones = {network.device: network.zone for network in site.lan.networks}
+        self._tunnels = [link.tunnel for pair in site.pairs for link in pair.links if link.tunnel]
+        self._known = {LINK, *self._zones, *(each.underlay for each in self._tunnels)}
+        self.is_inside = cache(lambda address: bool(containing(address, inside)))
+        self._is = cache(self._matches)
+        self._listed = cache(lambda name, version: set(site.listed_prefixes(name, version)))
+
+    def allows(self, opened: Opened) -> bool:
+        """Whether the connection's packets pass."""
+        is_local = opened.server.interface == GATEWAY
+        if is_local and self._is_needed(opened):
+            return True
+        hosts = {opened.client.address, opened.client.mac, opened.server.address, opened.server.mac}
+        if not is_local and not hosts.isdisjoint(self._lan.blocked_hosts):
+            return False
+        if opened.protocol in ("tcp", "udp") and self._refuses_dns(opened):
+            return False
+        for rule in self._lan.rules:
+            if (rule.destination.kind == "gateway") == is_local and self._applies(rule, opened):
+                return rule.action == "allow"
+        if is_local:
+            return not self._is_restricted(opened.client) or opened.port == 53 or opened.protocol == "icmp"
+        return self._preset_allows(opened)
+
+    def _refuses_dns(self, opened: Opened) -> bool:
+        client, server, _, port, _ = opened
+        if port not in (DNS_PORT, DOT_PORT) or not self._lan.has_resolver:
+            return False
+        view = view_of(self._lan, client.address)
+        if server.interface == GATEWAY:
+            is_blocked = not {client.address, client.mac}.isdisjoint(self._lan.blocked_hosts)
+            return port == DNS_PORT and (is_blocked or (view is not None and not view.access))
+        is_filtered = view is not None and bool(filters_of(self._lan, view.network))
+        return is_filtered and not containing(server.address, self._site.own_servers)
+
+    def _preset_allows(self, opened: Opened) -> bool:
+        client, server, zone = opened.client, opened.server, self._zones.get(opened.client.interface)
+        if zone == ISOLATED:
+            return False
+        for forward in (each for each in self._lan.forwards if reaches(each, opened)):
+            is_listed = not forward.sources or containing(client.address, forward.sources)
+            if (zone != INTERNET_ONLY and is_listed) or (opened.public_port and not forward.sources):
+                return True
+        if zone == INTERNET_ONLY:
+            return self._is(Endpoint("internet"), server)
+        return not self._is_restricted(server) or self._is(Endpoint("zone", TRUSTED), client)
+
+    def _is_needed(self, opened: Opened) -> bool:
+        """Whether it goes to a port of the gateway that no rule closes."""
+        client, _, protocol, port, _ = opened
+        if client.interface == LINK and (
+            protocol == "icmp" or any(port == each.probe_port for each in self._site.pairs)
+        ):
+            return True
+        if protocol == "udp":
+            is_tunnel = not self._is_restricted(client) and any(port == each.port for each in self._tunnels)
+            is_standby = client.address == self._site.peer or client.interface == STANDBY_INTERFACE
+            return is_tunnel or port in _DHCP_PORTS or (is_standby and port in (SYNC_PORT, STANDBY_PORT))
+        return protocol in ("ip:2", "ip:112") or (port == 179 and client.address in self._site.neighbours)
+
+    def _is_restricted(self, end: End) -> bool:
+        return self._zones.get(end.interface) in (INTERNET_ONLY, ISOLATED)
+
+    def _applies(self, rule: ZoneRule, opened: Opened) -> bool:
+        for endpoint, end in ((rule.source, opened.client), (rule.destination, opened.server)):
+            is_gone = endpoint.kind == "site" and endpoint.value not in (self._lan.sites or ())
+            if not self._is(Endpoint("sites") if is_gone and rule.action == "deny" else endpoint, end):
+                return False
+        return not rule.services or _is_among(rule.services, opened)
+
+    def _matches(self, endpoint: Endpoint, end: End) -> bool:
+        kind, value = endpoint
+        if kind == "internet":
+            return not self.is_inside(end.address) and end.interface not in self._zones
+        if kind == "list":
+            host = ip_network(end.address)
+            above = (str(host.supernet(new_prefix=length)) for length in range(host.max_prefixlen + 1))
+            return self._is(Endpoint("internet"), end) and not self._listed(value, host.version).isdisjoint(
+                above
+            )
+        if kind == "sites":
+            return end.interface == LINK and self.is_inside(end.address)
+        if kind == "zone":
+            is_unmanaged = (
+                value == TRUSTED and end.interface not in self._known and self.is_inside(end.address)
+            )
+            return is_unmanaged or self._zones.get(end.interface) == value
+        if kind == "network":
+            sharing = [each for each in self._lan.networks if each.device == end.interface]
+            own = (
+                of_version(version_of(end.address), each.prefixes) for each in sharing if each.name == value
+            )
+            return any(
+                len(sharing) == 1 or not prefixes or containing(end.address, prefixes) for prefixes in own
+            )
+        prefixes = [value] if kind == "prefix" else (self._lan.sites or {}).get(value, ())
+        return kind in ("any", "gateway") or bool(containing(end.address, prefixes))

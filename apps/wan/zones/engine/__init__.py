@@ -1,0 +1,1 @@
+"""``zones``: decisions without clock, socket or database."""

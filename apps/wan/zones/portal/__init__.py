@@ -1,0 +1,1 @@
+"""``zones``: models, services and pages."""
