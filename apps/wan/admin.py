@@ -10,10 +10,9 @@ from django.db.models import QuerySet
 from django.forms.models import BaseInlineFormSet
 from django.http import HttpRequest
 
-from apps.wan.internet.portal.services import internet_clean
 from apps.wan.pairs.portal.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
 from apps.wan.pairs.portal.services import (
-    EDITABLE,
+    OWN_FIELDS,
     Subnet,
     avoids_check,
     links_check,
@@ -70,7 +69,6 @@ class LinkFormSet(PartFormSet):
         """See the service."""
         links_check(self.instance, self.values())
         avoids_check(self.instance, self.values())
-        internet_clean(self.instance, self.values())
         self.instance.chosen_links = self.values()
 
 
@@ -140,7 +138,7 @@ class SitePairAdmin(TableAdmin):
     search_fields = ("name", "gateway_a__name", "gateway_b__name")
     autocomplete_fields = ("gateway_a", "gateway_b")
     form = SitePairForm
-    fields = EDITABLE
+    fields = OWN_FIELDS
     inlines = (LinkInline, SubnetInline)
     csv_table = "site-pairs"
 

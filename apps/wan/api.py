@@ -3,13 +3,18 @@
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
-from apps.wan.diagnostics.portal.api import TroubleshootView
+from apps.wan.diagnostics.portal.api import GatewayTroubleshootView, TroubleshootView
 from apps.wan.history.portal import api as history
+from apps.wan.internet.portal.api import WanSettingsViewSet
 from apps.wan.lan.portal import api as lan
 from apps.wan.pairs.portal import api as views
 from apps.wan.routing.portal import api as routing
+from apps.wan.uplinks.portal.api import UplinkStatusViewSet, UplinkViewSet
 
 router = SimpleRouter()
+router.register("uplinks", UplinkViewSet, basename="uplink")
+router.register("uplink-status", UplinkStatusViewSet, basename="uplink-status")
+router.register("wan-settings", WanSettingsViewSet, basename="wan-settings")
 router.register("site-pairs", views.SitePairViewSet, basename="site-pair")
 router.register("links", views.WanLinkViewSet, basename="wan-link")
 router.register("virtual-subnets", views.VirtualSubnetViewSet, basename="virtual-subnet")
@@ -32,6 +37,7 @@ urlpatterns = [
     path("branches/", views.BranchesView.as_view(), name="wan-branches"),
     path("branches/import/", views.BranchImportView.as_view(), name="wan-branches-import"),
     path("site-pairs/<int:pk>/troubleshoot/", TroubleshootView.as_view(), name="wan-troubleshoot-api"),
+    path("gateways/<str:name>/troubleshoot/", GatewayTroubleshootView.as_view(), name="wan-gateway-checks"),
     path("lan-status/", lan.LanStatusView.as_view(), name="wan-lan-status"),
     path("map/", views.MapView.as_view(), name="wan-map"),
     path("host-settings/", views.HostSettingsView.as_view(), name="wan-host-settings-files"),

@@ -30,23 +30,24 @@ from nfvportal.plugins import (
 
 # Each folder, with what of it runs on devices.
 FEATURES = {
-    "shared": ["engine", "agent"],
-    "uplinks": ["engine"],
-    "qos": ["engine", "agent"],
-    "internet": ["engine", "agent"],
+    "shared": ["engine", "agent", "settings"],
+    "uplinks": ["engine", "agent", "settings"],
+    "qos": ["engine", "agent", "settings"],
+    "internet": ["engine", "agent", "settings"],
     "zones": ["engine", "agent"],
     "reservations": ["engine", "agent"],
-    "bonding": ["engine", "agent"],
+    "bonding": ["engine", "agent", "settings"],
     "routing": ["engine", "agent"],
     "lan": ["engine", "agent"],
     "firewall": ["agent"],
     "forwards": ["agent"],
     "standby": ["agent"],
-    "pairs": ["engine", "agent"],
+    "pairs": ["engine", "agent", "settings"],
     "diagnostics": ["engine", "agent"],
     "history": ["engine", "agent"],
     "gateway": ["agent"],
 }
+UPLINKS_PAGE = "/sites/{site}/wan/"
 PAIR_PAGE = "/wan/pairs/{pair}/"
 
 
@@ -92,7 +93,7 @@ MANIFEST = AppManifest(
     },
     tile="apps.wan.overview:tile",
     map_links="apps.wan.overview:map_links",
-    site_faults="apps.wan.pairs.portal.link_summaries:site_faults",
+    site_faults="apps.wan.overview:site_faults",
     explain_roles=["wan.gateway"],
     explain_steps="apps.wan.diagnostics.portal.explain:steps",
     site_sections=("apps.wan.overview:site_links",),
@@ -139,8 +140,8 @@ MANIFEST = AppManifest(
                 "unbound": "unbound",
                 "ping": "iputils-ping",
             },
-            description="SD-WAN gateway: builds tunnels, probes links, routes virtual subnets and fails over.",
-            requires="`wireguard-tools` for Internet links, and `wireguard-go` if the kernel has no WireGuard. "
+            description="Router of a site: Internet access with failover, LAN, firewall and SD-WAN tunnels.",
+            requires="`wireguard-tools` for tunnels, and `wireguard-go` if the kernel has no WireGuard. "
             "Optional: `keepalived`, `openssl` and `conntrackd` for a standby, `dnsmasq-base` for LAN networks, "
             "`unbound` for web filters, `bird2` for BGP, kernel MPTCP and "
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
@@ -171,6 +172,7 @@ MANIFEST = AppManifest(
         *(f"apps.wan.{feature}.{part}" for feature, parts in FEATURES.items() for part in parts),
     ],
     kernel_needs=KERNEL_NEEDS,
+    link_changed="apps.wan.uplinks.portal.services:link_follow",
     port_uses="apps.wan.shared.portal.ownership:port_uses",
     network_prefixes="apps.wan.shared.portal.ownership:network_prefixes",
     home_prefixes="apps.wan.shared.portal.ownership:home_prefixes",
@@ -221,6 +223,26 @@ MANIFEST = AppManifest(
             impact="lost an Internet provider",
             description="A provider that serves local break-out fails its health checks, although its link is not "
             "reported down. Check the modem, the provider and the health check targets.",
+        ),
+        "wan.uplink_down": AlarmKind(
+            "Uplink down",
+            "warning",
+            30,
+            60,
+            UPLINKS_PAGE,
+            impact="lost an Internet uplink",
+            description="An uplink of a single site or of a headquarters fails its health checks. The branches' links "
+            "that end at it raise no alarms of their own. Check the modem, the provider and the health check targets.",
+        ),
+        "wan.internet_lost": AlarmKind(
+            "No Internet access",
+            "critical",
+            3,
+            30,
+            UPLINKS_PAGE,
+            impact="lost all Internet uplinks",
+            description="All uplinks of a single site or of a headquarters fail their health checks. Check the modems, "
+            "and that the health check targets reply to ping.",
         ),
         "wan.link_lossy": AlarmKind(
             "High packet loss",
@@ -354,7 +376,10 @@ MANIFEST = AppManifest(
             "no address. The message names what is missing.",
         ),
     },
-    metrics=["apps.wan.pairs.portal.summaries:wan_metrics"],
+    metrics=[
+        "apps.wan.pairs.portal.summaries:wan_metrics",
+        "apps.wan.uplinks.portal.selectors:uplink_metrics",
+    ],
     reactions={
         "wan.link_failed": ["wan.record_failover"],
         "wan.link_restored": ["wan.record_restore"],
@@ -447,6 +472,9 @@ MANIFEST = AppManifest(
             at="ended_at", days=397, per="site", rows_per=10_000, only={"ended_at__isnull": False}
         ),
         "wan.MeasuredRate": Retention(at="at", days=32),
+        "wan.UplinkOutage": Retention(
+            at="ended_at", days=397, per="uplink", rows_per=5_000, only={"ended_at__isnull": False}
+        ),
         "wan.FormerLink": Retention(at="left_at", days=397),
         "wan.FailoverEvent": Retention(
             at="detected_at", days=397, per="wan_link", rows_per=5_000, only={"restored_at__isnull": False}
@@ -456,6 +484,8 @@ MANIFEST = AppManifest(
         "LAN, DHCP and DNS": ["wan.networks", "wan.dhcp_reservations", "wan.lan_settings"],
         "Firewall and security": ["wan.port_forwards", "wan.zone_policies"],
         "WAN and routing": [
+            "wan.uplinks",
+            "wan.wan_settings",
             "wan.site_pairs",
             "wan.standby_gateways",
             "wan.gateway_routing",
@@ -464,6 +494,8 @@ MANIFEST = AppManifest(
     },
     config_sections={
         "wan.networks": "apps.wan.lan.portal.config:Networks",
+        "wan.uplinks": "apps.wan.uplinks.portal.config:Uplinks",
+        "wan.wan_settings": "apps.wan.internet.portal.config:Settings",
         "wan.site_pairs": "apps.wan.pairs.portal.config:SitePairs",
         "wan.standby_gateways": "apps.wan.pairs.portal.config:StandbyGateways",
         "wan.gateway_routing": "apps.wan.routing.portal.config:RoutingSettings",
@@ -486,6 +518,8 @@ MANIFEST = AppManifest(
     bounded_tables={
         **dict.fromkeys(
             [
+                "wan.Uplink",
+                "wan.WanSettings",
                 "wan.SitePair",
                 "wan.WanLink",
                 "wan.VirtualSubnet",
@@ -527,8 +561,8 @@ MANIFEST = AppManifest(
     settings={
         "INTERNET_TARGETS": Setting(
             "1.1.1.1,8.8.8.8,9.9.9.9",
-            "health check targets of every site pair that has none of its own: one to four IPv4 addresses, which "
-            "branch gateways ping through each provider",
+            "health check targets of every gateway that has none of its own: one to four IPv4 addresses, which "
+            "it pings through each uplink",
             check="apps.wan.formats.settings:check_targets",
         ),
         "HOST_HISTORY_DAYS": Setting(

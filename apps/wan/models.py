@@ -8,4 +8,5 @@ import apps.wan.lan.portal.models
 import apps.wan.pairs.portal.models
 import apps.wan.reservations.portal.models
 import apps.wan.routing.portal.models
-import apps.wan.standby.portal.models  # noqa: F401
+import apps.wan.standby.portal.models
+import apps.wan.uplinks.portal.models  # noqa: F401

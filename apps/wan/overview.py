@@ -6,18 +6,20 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.core.cache import cache
-from django.db.models import Q
+from django.db.models import Q, QuerySet
 from django.utils import timezone
 
 from apps.wan.history.portal.leases import site_lease
 from apps.wan.history.portal.series import total_throughput
 from apps.wan.pairs.engine.pair_verdict import WORKING
 from apps.wan.pairs.portal.link_badges import BADGES
-from apps.wan.pairs.portal.link_summaries import LinkSummary, link_summaries, links_section
+from apps.wan.pairs.portal.link_summaries import LinkSummary, link_faults, link_summaries, links_section
 from apps.wan.pairs.portal.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
 from apps.wan.pairs.portal.pair_lines import rate_text
-from apps.wan.pairs.portal.selectors import links_of_user, pairs_of
+from apps.wan.pairs.portal.selectors import busier_bps, links_of_user, pairs_of
 from apps.wan.shared.portal.host_addresses import pair_url
+from apps.wan.uplinks.portal.models import UplinkOutage
+from apps.wan.uplinks.portal.selectors import UplinkStatus, untunnelled_uplinks, uplink_faults, uplink_status
 from nfvportal.plugins import Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
 from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.inventory.models import Site
@@ -29,10 +31,10 @@ _PAIR: Final = ("pair__name", "pair__gateway_a__site", "pair__gateway_b__site")
 
 
 def tile() -> Tile:
-    """Return the state, key numbers and total throughput of all site pairs."""
-    links = link_summaries(WanLink.objects.all())
+    """Return the state, key numbers and total throughput of all site pairs and uplinks."""
+    links, uplinks = link_summaries(WanLink.objects.all()), list(map(uplink_status, untunnelled_uplinks()))
     if not links:
-        return Tile("idle", "no site pairs")
+        return _uplinks_tile(uplinks) if uplinks else Tile("idle", "no uplinks")
     working = [link for link in links if link.state in (*WORKING, "drained")]
     pairs, connected = {link.pair for link in links}, {link.pair for link in working}
     rates = [link.throughput_bps for link in links if link.throughput_bps is not None]
@@ -44,7 +46,39 @@ def tile() -> Tile:
         Metric("Throughput", rate_text(sum(rates) if rates else None)),
         Metric("Failovers, 24 h", f"{failovers.count():,}"),
     ]
-    return Tile(*_status(links), metrics, _chart(len(links), now))
+    down_count = sum(each.state == "down" for each in uplinks)
+    state, text = _status(links)
+    if down_count and state != "down":
+        state, text = "degraded", f"{_count(down_count, 'uplink')} down"
+    return Tile(state, text, metrics, _chart(len(links), now))
+
+
+def _uplinks_tile(uplinks: list[UplinkStatus]) -> Tile:
+    working = [each for each in uplinks if each.works]
+    down = [each for each in uplinks if each.state == "down"]
+    rates = [busier_bps(each.latest["rx_bps"], each.latest["tx_bps"]) or 0 for each in uplinks if each.latest]
+    outages = UplinkOutage.objects.filter(began_at__gt=timezone.now() - timedelta(days=1))
+    metrics = [
+        Metric("Uplinks up", f"{len(working):,} of {len(uplinks):,}"),
+        Metric("Throughput", rate_text(sum(rates) if rates else None)),
+        Metric("Failures, 24 h", f"{outages.count():,}"),
+    ]
+    if offline := {each.uplink.gateway for each in down} - {
+        each.uplink.gateway for each in uplinks if each not in down
+    }:
+        return Tile("down", f"{_count(len(offline), 'site')} down", metrics)
+    if down:
+        return Tile("degraded", f"{_count(len(down), 'uplink')} down", metrics)
+    if impaired := [each for each in working if each.impairment]:
+        return Tile("degraded", f"{_count(len(impaired), 'uplink')} impaired", metrics)
+    if unknown_count := len(uplinks) - len(working):
+        return Tile("unknown", f"{_count(unknown_count, 'uplink')} unknown", metrics)
+    return Tile("up", "all uplinks up", metrics)
+
+
+def site_faults(sites: QuerySet[Site]) -> dict[int, str]:
+    """Return the worst impaired link or uplink of each site that has one."""
+    return link_faults(sites) | uplink_faults(sites)
 
 
 def _status(links: list[LinkSummary]) -> tuple[State, str]:

@@ -2,12 +2,12 @@
 
 from django.utils import timezone
 
-from apps.wan.bonding.portal.selectors import BONDING_FIELDS
 from apps.wan.history.portal.samples import partitions_make
 from apps.wan.lan.portal.models import LanSettings
 from apps.wan.lan.portal.services import lan_save
-from apps.wan.pairs.portal.models import DIRECT_PROBE_INTERVAL_MS, SitePair
+from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.services import Subnet, pair_save
+from apps.wan.pairs.settings import DIRECT_PROBE_INTERVAL_MS
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.inventory.seeds import seed_once
 
@@ -36,13 +36,18 @@ def seed_demo() -> None:
         gateway_b=gateways["gw-b"],
         remote_prefixes=["10.2.0.0/24"],
         has_fast_samples=True,
-        # The demo's traffic, see ``specs.TRAFFIC``.
-        class_matches=["voice=udp:5003", "interactive=tcp:5002", "bulk=tcp:5001", "backup=tcp:5004"],
         # The demo shows the subnet map, so each flow stays on its subnet's link.
-        **dict.fromkeys(BONDING_FIELDS, False),
+        spreads_flows=False,
+        proxies_ipv6=False,
     )
+    settings = {
+        # The demo's traffic, see ``host_specs.TRAFFIC``.
+        "class_matches": ["voice=udp:5003", "interactive=tcp:5002", "bulk=tcp:5001", "backup=tcp:5004"],
+        "measures_rates": False,
+        "internet_balances": False,
+    }
     subnets = [Subnet(index, prefix, is_default=index == 1) for index, prefix in SUBNETS.items()]
-    pair_save(pair=pair, links=links, subnets=subnets, actor=None)
+    pair_save(pair=pair, links=links, subnets=subnets, settings=settings, actor=None)
 
 
 def demo_setup() -> bool:

@@ -30,6 +30,8 @@ from apps.wan.reservations.portal.models import Reservation
 from apps.wan.routing.portal import site_routes
 from apps.wan.standby.portal import services as standbys
 from apps.wan.standby.portal.models import Standby
+from apps.wan.uplinks.portal.alarms import uplink_alarms, uplink_alarms_compare
+from apps.wan.uplinks.portal.models import Uplink
 from nfvportal.portal.base.work import Work
 from nfvportal.portal.events.bulk_reactions import is_storm
 from nfvportal.portal.events.models import Event
@@ -99,6 +101,7 @@ def reconcile() -> None:
         reactions.pairs_compare(due, {}, reason="periodic reconciliation", checks_settings=True)
         peer_losses.losses_settle()
         orphaned_alarms_clear()
+        uplink_alarms_compare()
     limited = SitePair.objects.exclude(class_limits=[], shortfalls={})
     classes.limits_compare(
         limited.prefetch_related(Prefetch("links", WanLink.objects.select_related("link")))
@@ -108,11 +111,13 @@ def reconcile() -> None:
 
 
 def reconcile_work(_now: Expression) -> Work:
-    """All site pairs and standbys, losses that are not settled, and the alarms of deleted pairs."""
+    """All site pairs and standbys, failed uplinks, losses that are not settled, and alarms that may be over."""
     return [
         SitePair.objects.all(),
         Standby.objects.all(),
         orphaned_alarms(),
+        uplink_alarms(),
+        Uplink.objects.filter(report__state="down"),
         PeerLoss.objects.filter(Q(ended_at=None) | Q(is_estimate=True)),
     ]
 
@@ -168,7 +173,7 @@ def refresh_faults(event_id: int) -> None:
 
 @shared_task(name="wan.ingest_gateway_samples")
 def ingest_gateway_samples(device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
-    """Link quality of one gateway, or what one of its columns tells."""
+    """One batch of a gateway."""
     telemetry.gateway_batches_ingest([(device_id, columns)])
 
 

@@ -33,6 +33,14 @@ urlpatterns = [
     ),
     path("gateways/<str:name>/headquarters/add/", lan.backup_add, name="wan-backup-add"),
     path("gateways/<str:name>/headquarters/<int:pk>/", lan.headquarters, name="wan-headquarters"),
+    path("gateways/<str:name>/set-up/", lan.set_up, name="wan-set-up"),
+    path("gateways/<str:name>/wan-settings/", lan.wan_settings, name="wan-wan-settings-form"),
+    path("gateways/<str:name>/connect/", lan.connect, {"is_headquarters": False}, name="wan-connect"),
+    path(
+        "gateways/<str:name>/branches/add/", lan.connect, {"is_headquarters": True}, name="wan-connect-branch"
+    ),
+    path("gateways/<str:name>/tunnels/add/", lan.tunnels_add, name="wan-tunnels-add"),
+    path("gateways/<str:name>/links/<int:pk>/", lan.private_line, name="wan-private-line"),
     path("gateways/<str:name>/uplinks/add/", lan.uplink, name="wan-uplink-add"),
     path("gateways/<str:name>/uplinks/<int:pk>/", lan.uplink, name="wan-uplink"),
     path("gateways/<str:name>/policies/add/", lan.zone_policy, name="wan-zone-policy-add"),

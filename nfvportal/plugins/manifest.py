@@ -540,6 +540,7 @@ class AppManifest:
     site_faults: str = ""
     alarm_sites: str = ""
     hidden_sources: str = ""
+    link_changed: str = ""
     list_uses: str = ""
     name_filters: str = ""
     resolver_addresses: str = ""

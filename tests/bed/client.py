@@ -103,7 +103,7 @@ class Operator:
 
     def fill(self, path: str, **fields: object) -> tuple[int, str]:
         """Send a form without a field error; return the status, and the redirect's target or the page."""
-        body = urlencode(fields).encode()
+        body = urlencode(fields, doseq=True).encode()
         status, headers, page = self.browser.request("POST", path, body, "application/x-www-form-urlencoded")
         assert status < 400, (path, status)
         assert b"field-error" not in page, re.findall(r'field-error"?>([^<]+)', page.decode())

@@ -133,7 +133,7 @@ def headquarters_behind_nat():
         renumber("hq-gw", "wan1", f"{HEADQUARTERS}/30", "203.0.113.1")
 
 
-def _masquerade(name, interface):
+def masquerade(name, interface):
     run(*inside(name, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/ip_forward"))
     rule = f"type nat hook postrouting priority 100; oifname {interface} masquerade fully-random;"
     nft(name, f"table ip provider {{ chain out {{ {rule} }}; }}")
@@ -142,14 +142,14 @@ def _masquerade(name, interface):
 def _cable():
     add_machines("net", "web", *PUBLIC, *(f"{site}-{kind}" for site in SITES for kind in ("gw", "host")))
     connect_management("net", "portal")
-    _masquerade("net", "portal")
+    masquerade("net", "portal")
     for target in INTERNET_TARGETS:
         ip("net", f"address add {target}/32 dev lo")
     attach("web", "eth0", f"{WEB}/30", "net", "web", "192.0.2.5")
     attach("hq-gw", "wan1", f"{HEADQUARTERS}/30", "net", "hq", "203.0.113.1")
     for number, (provider, address) in enumerate(PUBLIC.items(), 1):
         attach(provider, "up0", f"{address}/28", "net", provider, f"198.51.100.{16 * number + 1}")
-        _masquerade(provider, "up0")
+        masquerade(provider, "up0")
     attach("b1-gw", "wan1", "192.168.1.2/24", "isp1", "down0", "192.168.1.1")
     attach("b1-gw", "wan2", "192.168.2.2/24", "isp2", "down0", "192.168.2.1", is_default=False)
     attach("b2-gw", "wan1", "192.168.1.2/24", "isp3", "down0", "192.168.1.1")

@@ -45,6 +45,7 @@ FIBER, LTE, HOST, PRIVATE_SERVER = "192.168.1.2", "192.168.2.2", "10.1.1.10", "1
 PORT, VOICE_PORT, BACKUP_PORT = 8000, 5060, 873
 # A gateway's public address -> the port of ``net`` that leads to it.
 PROVIDERS = {FIBER: "fiber", LTE: "lte", HEADQUARTERS: "hq"}
+LINK_OF = {"eth1": "fiber", "eth2": "lte"}
 # For tests that would otherwise wait out timers that no spec sets.
 SHORT_TIMERS = {
     "apps.wan.uplinks.engine.provider_health.HOLD_DOWNS_S": (1.0,),
@@ -92,12 +93,13 @@ class OfflineWan:
 
     def wait_providers(self, **states: str) -> None:
         wait_until(
-            lambda: {row["link"]: row["state"] for row in self.providers()} == states, f"providers: {states}"
+            lambda: {LINK_OF[row["uplink"]]: row["state"] for row in self.providers()} == states,
+            f"providers: {states}",
         )
 
     def active_provider(self) -> str:
         """Return the link that carries local break-out."""
-        return next(row["link"] for row in self.providers() if row["is_active"])
+        return next(LINK_OF[row["uplink"]] for row in self.providers() if row["is_active"])
 
 
 def with_constants(constants: dict[str, object]) -> tuple[str, ...]:

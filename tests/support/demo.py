@@ -29,7 +29,15 @@ SEEDED = (
     ),
     *("mptcp_associationdomain", "mptcp_sensor"),
     *("chains_nftype", "chains_chain", "chains_chainrevision"),
-    *("wan_sitepair", "wan_wanlink", "wan_virtualsubnet", "wan_mapepoch", "events_event", "audit_auditentry"),
+    *(
+        "wan_wansettings",
+        "wan_sitepair",
+        "wan_wanlink",
+        "wan_virtualsubnet",
+        "wan_mapepoch",
+        "events_event",
+        "audit_auditentry",
+    ),
 )
 _seeded_rows: dict[str, str] = {}
 

@@ -16,6 +16,7 @@ from tools.reference.sources import ROOT
 # File in docs/reference/ -> the function that returns its blocks. Loaded late: importing one reads the settings.
 PAGES: Final = {
     "settings.md": "tools.reference.settings:page",
+    "wan-settings.md": "tools.reference.wan_settings:page",
     "commands.md": "tools.reference.commands:page",
     "roles.md": "tools.reference.manifests:roles_page",
     "nf-types.md": "tools.reference.nf_types:page",

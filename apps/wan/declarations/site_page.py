@@ -10,10 +10,13 @@ def _part(tab: str, function: str, position: int) -> SitePart:
 
 
 SITE_PARTS: Final = (
+    _part("Summary", "uplinks.portal.views:summary", 103),
     _part("Summary", "pairs.portal.pair_choice:choice", 105),
     _part("Summary", "pairs.portal.live_links:links", 110),
     _part("Summary", "lan.portal.usage_views:top_hosts", 130),
-    _part("WAN", "gateway.portal.wan_tab:uplinks", 210),
+    _part("WAN", "uplinks.portal.views:uplinks", 205),
+    _part("WAN", "internet.portal.views:internet", 207),
+    _part("WAN", "gateway.portal.wan_tab:connections", 210),
     _part("WAN", "pairs.portal.pair_choice:choice", 220),
     _part("WAN", "gateway.portal.wan_tab:pair_details", 230),
     _part("LAN", "lan.portal.views:networks", 310),
@@ -24,6 +27,7 @@ SITE_PARTS: Final = (
     _part("Security", "firewall.portal.views:inbound", 435),
     _part("Security", "firewall.portal.views:forwards", 440),
     _part("Security", "firewall.portal.views:helpers", 450),
+    _part("Traffic", "internet.portal.views:classes", 503),
     _part("Traffic", "pairs.portal.pair_choice:choice", 505),
     _part("Traffic", "qos.portal.views:qos", 510),
     _part("Traffic", "lan.portal.usage_views:usage", 530),

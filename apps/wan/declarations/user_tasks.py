@@ -12,7 +12,13 @@ def _on_tab(tab: str, title: str, keywords: str, minimum: UserRole = UserRole.VI
 
 TASKS = (
     Task("Add a branch", "/wan/sites/add/", "new create connect site office gateway SD-WAN VPN", ADMIN),
-    Task("Add a headquarters", "/wan/sites/add/?headquarters", "new create site hub HQ data centre", ADMIN),
+    Task(
+        "Add a site",
+        "/wan/sites/add/?standalone",
+        "new create office router headquarters hub HQ data centre",
+        ADMIN,
+    ),
+    _on_tab("wan", "Connect two sites", "tunnel VPN branch headquarters disconnect", ADMIN),
     Task("Find a host", "/wan/lan-hosts/", "client DHCP lease IP MAC address usage", by_site=True),
     Task("Block a host", "/wan/lan-hosts/", "unblock client device MAC address quarantine", ADMIN),
     Task("See the availability report", "/wan/report/", "SLA uptime monthly provider outages", by_site=True),

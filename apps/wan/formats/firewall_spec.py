@@ -20,7 +20,7 @@ class FirewallSpec:
 
     Args:
         inbound: ports of the gateway, and source prefixes, that are accepted from providers.
-        closes_ports: whether the gateway's own ports are filtered, as they always are at a managed branch.
+        closes_ports: whether the gateway's own ports are filtered, as they always are with managed Internet access.
         former_uplinks: interfaces that have carried tunnels.
         former_subnets: of a branch that has lost its last site pair. They show which interface carries its LAN.
         served_prefixes: at a headquarters, the remote prefixes of its branches.

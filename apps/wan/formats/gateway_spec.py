@@ -14,14 +14,26 @@ from typing import Annotated, Any, Final
 from apps.wan.diagnostics.engine.diagnosis import parse_host
 from apps.wan.formats.firewall_spec import DEFAULT_FIREWALL, FirewallSpec
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
-from apps.wan.formats.pair_spec import MAX_LEARNED, MAX_LISTED, MAX_PAIR_NUMBER, PairSpec
+from apps.wan.formats.pair_spec import (
+    MAX_CLASSES,
+    MAX_LEARNED,
+    MAX_LISTED,
+    MAX_PAIR_NUMBER,
+    InternetPolicy,
+    PairSpec,
+    QueuedClass,
+)
 from apps.wan.formats.settings import (
     STANDBY_AGENT_TIMEOUT_S,
     STANDBY_HOLD_DOWN_S,
     STANDBY_PREEMPT_S,
     STANDBY_TIMES_S,
 )
+from apps.wan.formats.uplink_spec import MAX_UPLINKS, UplinkSpec
+from apps.wan.internet.engine.policy import parse_targets
+from apps.wan.internet.settings import InternetOptions
 from apps.wan.shared.engine.addresses import parse_shared
+from apps.wan.uplinks.settings import UplinkOptions
 from nfvportal.common.checks import flag_of, list_of, object_of, whole_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import (
@@ -48,6 +60,8 @@ SYNC_PORT: Final = 3780
 STANDBY_INTERFACE, STANDBY_PORT = "nfvstandby", 3781
 # The key of the telemetry lease on a gateway's own site. That of a site pair is its name.
 SITE_LEASE: Final = "/site"
+# Stands for the gateway's own site among the numbers of site pairs.
+SITE: Final = MAX_PAIR_NUMBER + 1
 UNNUMBERED: Final = 0
 """The number that a stored spec without ``pairs`` gets for its one pair, when it is read."""
 # BIRD's strings have no escapes in common across its versions.
@@ -131,7 +145,7 @@ class CheckRequest:
     """One run of the troubleshooting checks.
 
     Args:
-        pair: number of the site pair.
+        pair: number of the site pair, or ``SITE``.
         host: what to ping; may be empty.
         lan_prefixes: of this gateway's site.
         outside: link -> the address that the other end uses for this gateway.
@@ -139,22 +153,33 @@ class CheckRequest:
     """
 
     id: Annotated[int, whole(1, 2**53)]
-    pair: Annotated[int, whole(0, MAX_PAIR_NUMBER)]
+    pair: Annotated[int, whole(0, SITE)]
     host: Annotated[str, parse_host] = ""
     lan_prefixes: Annotated[tuple[str, ...], items(prefix(4, 6), 0, MAX_LISTED)] = ()
     outside: Annotated[Mapping[str, str] | None, object_of, OMIT] = None
     is_lab: Annotated[bool, flag_of] = False
 
 
-@dataclass(frozen=True, slots=True)
-class GatewaySettings:
-    """The part of the spec that is not about one site pair."""
+@dataclass(frozen=True)
+class GatewaySettings(InternetOptions, UplinkOptions):
+    """The part of the spec that is not about one site pair.
+
+    Args:
+        uplinks: the preferred one first.
+        internet: ``None`` is unmanaged.
+        classes: for the uplinks. A tunnel's uplink has those of its site pair.
+        targets: what an unmanaged gateway pings through its uplinks.
+    """
 
     standby: Annotated[StandbySpec | None, record(StandbySpec), Key("twin"), OMIT] = None
     bgp: Annotated[BgpSpec, record(BgpSpec), OMIT] = BgpSpec()
     diagnoses: Annotated[tuple[CheckRequest, ...], items(record(CheckRequest), 0, MAX_PAIRS), OMIT] = ()
     lan: Annotated[LanSpec, record(LanSpec), OMIT] = NO_LAN
     firewall: Annotated[FirewallSpec, record(FirewallSpec), OMIT] = DEFAULT_FIREWALL
+    uplinks: Annotated[tuple[UplinkSpec, ...], items(record(UplinkSpec), 0, MAX_UPLINKS), OMIT] = ()
+    internet: Annotated[InternetPolicy | None, record(InternetPolicy), OMIT] = None
+    classes: Annotated[tuple[QueuedClass, ...], items(record(QueuedClass), 0, MAX_CLASSES), OMIT] = ()
+    targets: Annotated[tuple[str, ...], parse_targets, OMIT] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
+from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.reservations.engine.grants import Rates
 
 _ENTRY: Final = struct.Struct("!IIIB")
@@ -28,7 +29,7 @@ class LinkFeedback(NamedTuple):
 Feedback = Mapping[str, LinkFeedback]
 
 
-def feedback_of(feedback: Feedback, link: GatewayLink) -> LinkFeedback:
+def feedback_of(feedback: Feedback, link: GatewayLink | UplinkSpec) -> LinkFeedback:
     """Return a link's entry, or what is configured."""
     return feedback.get(link.name) or LinkFeedback(link.rates, link.rates)
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Annotated, Final, Literal
 
+from apps.wan.bonding.settings import BondingOptions
 from apps.wan.internet.engine.policy import (
     HEADQUARTERS,
     LOCAL,
@@ -19,6 +20,7 @@ from apps.wan.internet.engine.policy import (
 )
 from apps.wan.pairs.engine.detector import DetectorConfig
 from apps.wan.pairs.engine.map_planner import LinkWeight
+from apps.wan.pairs.settings import MonitoringOptions
 from apps.wan.qos.engine.traffic_classes import COPIES, SWITCHES, Match, parse_match
 from apps.wan.reservations.engine.grants import (
     MAX_PER_PAIR,
@@ -30,6 +32,7 @@ from apps.wan.reservations.engine.grants import (
 )
 from apps.wan.reservations.engine.matches import MAX_NUMBER, TrafficMatch, parse_matches
 from apps.wan.shared.engine.addresses import EVERYWHERE, of_version, version_of
+from apps.wan.uplinks.settings import UplinkOptions
 from nfvportal.common.checks import choice_of, flag_of, object_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.config_text import interface_of
@@ -124,6 +127,11 @@ class GatewayLink:
     def has_ethernet(self) -> bool:
         """Whether its interface carries frames; that of WireGuard carries bare packets."""
         return self.tunnel is None or bool(self.tunnel.source)
+
+    @property
+    def uplink(self) -> str:
+        """The interface to the Internet below its WireGuard tunnel; empty for any other link."""
+        return self.tunnel.underlay if self.tunnel and not self.tunnel.source else ""
 
     def peer_of(self, version: int) -> str:
         """Return the next hop for a version of IP; empty if the link does not carry it."""
@@ -236,7 +244,7 @@ class ClassAccess:
 
 @dataclass(frozen=True, slots=True)
 class InternetPolicy:
-    """How a branch reaches the Internet. A headquarters gets a policy only if it must translate addresses.
+    """How a gateway reaches the Internet. In a site pair, a headquarters has one only to translate for the branch.
 
     Args:
         mode: for traffic that none of ``classes`` matches.
@@ -308,7 +316,7 @@ _RESERVATIONS: Final = items(record(ReservationSpec), 0, MAX_PER_PAIR, lambda ea
 
 
 @dataclass(frozen=True, kw_only=True)
-class PairSpec:
+class PairSpec(BondingOptions, MonitoringOptions, UplinkOptions):
     """What a gateway should do for one site pair.
 
     Args:
@@ -323,19 +331,15 @@ class PairSpec:
         is_replaying: whether packets that were in flight on a failing link are sent again.
         classes: the traffic classes with their own queues, most urgent first.
         name_servers: what DHCP announces at side ``a``; empty: no DHCP.
-        internet: ``None`` is unmanaged.
+        internet: ``None`` if the branch's Internet access is unmanaged, or belongs with another pair.
         has_twin_peer: whether the other site has a standby gateway.
         drained: links that carry traffic only while no other link can.
-        has_disjoint_paths: whether the subflows of an MPTCP connection are spread over the links.
         released: numbers of former reservations, whose removal the portal awaits.
         rank: its place among the branch's headquarters, from 1; 0 if it is no alternative to another pair.
         is_unreachable: set by the agent, on a pair with a rank whose other site is lost.
         served_prefixes: at the headquarters of a pair with a rank, the branch's remote prefixes.
         lacks_lan: set by the agent there, while no port to those has a carrier.
-        has_fast_samples: whether every sample is sent, also without a lease.
         rtt_limits_ms, loss_limits: by which the portal steers classes; it gets fast samples when a link crosses one.
-        measures_rates: whether the links' rates are ceilings for what the branch measures.
-        spreads_flows: whether each unproxied flow gets a link of its own choice.
     """
 
     number: Annotated[int, whole(1, MAX_PAIR_NUMBER)]
@@ -362,18 +366,14 @@ class PairSpec:
     internet: Annotated[InternetPolicy | None, record(InternetPolicy), OMIT] = None
     has_twin_peer: Annotated[bool, flag_of, Key("twin_peer"), OMIT] = False
     drained: Annotated[frozenset[str], items(_NAME, 0, MAX_LINKS, frozenset), OMIT] = frozenset()
-    has_disjoint_paths: Annotated[bool, flag_of, Key("disjoint_paths"), OMIT] = False
     reservations: Annotated[tuple[ReservationSpec, ...], _RESERVATIONS, OMIT] = ()
     released: Annotated[tuple[int, ...], items(whole(1, MAX_NUMBER), 0, MAX_RELEASED), OMIT] = ()
     rank: Annotated[int, whole(0, MAX_RANK), OMIT] = 0
     is_unreachable: Annotated[bool, flag_of, OMIT] = False
     served_prefixes: Annotated[tuple[str, ...], items(prefix(4, 6), 0, MAX_LISTED), OMIT] = ()
     lacks_lan: Annotated[bool, flag_of, OMIT] = False
-    has_fast_samples: Annotated[bool, flag_of, Key("fast_samples"), OMIT] = False
     rtt_limits_ms: Annotated[tuple[float, ...], _LIMITS, OMIT] = ()
     loss_limits: Annotated[tuple[float, ...], _LIMITS, OMIT] = ()
-    measures_rates: Annotated[bool, flag_of, OMIT] = False
-    spreads_flows: Annotated[bool, flag_of, OMIT] = False
 
     def check(self) -> None:
         """Check what the fields say about each other."""

@@ -39,11 +39,27 @@ class Pruner:
         self.section, self._sections, self._outcome = section, sections, outcome
         self.problems: list[Problem] = []
         self.pending: dict[Any, Data] = {}
+        # Of an implied section: those that may become prunable once the later sections have been pruned.
+        self._held: list[Any] = []
         for row in section.rows() if only is None else section.rows_named(only):
             data = stored_data(section, row)
             key = key_of(section, data)
-            if key not in listed and (only is None or key in only) and section.is_prunable(row):
+            if key in listed or (only is not None and key not in only):
+                continue
+            if section.is_prunable(row):
                 self.pending[row.pk] = data
+            elif section.is_implied:
+                self._held.append(row.pk)
+        # No document needs to list these, so they go with what they refer to.
+        model = section.rows().model
+        self._unlisted = {
+            row
+            for other in sections
+            for field in (other.rows().model._meta.fields if other.is_implied and self.pending else ())
+            if field.related_model is model
+            for row in other.rows().filter(**{f"{field.name}__in": self.pending})
+            if not other.is_exported(row)
+        }
 
     def mass_deletion(self) -> str:
         """Return a warning if most of a large section would be deleted, as happens when a file is left out."""
@@ -57,6 +73,9 @@ class Pruner:
     def run(self, step: Callable[[], None]) -> None:
         """Try every pending deletion once; call ``step`` after each part of the work."""
         self.problems = []
+        released = filter(self.section.is_prunable, self.section.rows().filter(pk__in=self._held))
+        self.pending |= {row.pk: stored_data(self.section, row) for row in released}
+        self._held = []
         if not self.pending:
             return
         with self.section.batch(len(self.pending)):
@@ -99,7 +118,7 @@ class Pruner:
                     .filter(**{f"{field.name}__in": pks})
                     .values_list(field.name, "pk")
                 )
-                found = rows.filter(pk__in=[user for _, user in pairs])
+                found = set(rows.filter(pk__in=[user for _, user in pairs])) - self._unlisted
                 names = {row.pk: key_name(key_of(other, other.represent(row))) for row in found}
                 for pk, user in pairs:
                     if pk in pks and user in names:

@@ -90,6 +90,8 @@ class Section:
         fixed: the fields that a form offers only for a new object.
         unrecorded: fields that may hold a secret, and are masked in change records.
         learned: fields that devices fill in, which therefore do not keep a creation from being reverted.
+        is_implied: saving another section's object may create one of these, without a change record. So an edit
+            that creates one takes the one that is there, and a revert may delete it with its owner.
         device_field, port_fields: an object's device, and the fields that name ports of that device.
         swappable: a text column whose values two objects may exchange in one change, but never share.
         loses: what a deleted object does not get back when the deletion is reverted.
@@ -125,6 +127,7 @@ class Section:
     fixed: ClassVar[tuple[str, ...]] = ()
     unrecorded: ClassVar[tuple[str, ...]] = ()
     learned: ClassVar[tuple[str, ...]] = ()
+    is_implied: ClassVar[bool] = False
     device_field: ClassVar[str] = "device"
     port_fields: ClassVar[tuple[str, ...]] = ()
     swappable: ClassVar[str] = ""

@@ -17,6 +17,7 @@ from django.utils import timezone
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import PortUse
+from nfvportal.plugins.registry import registry
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import journal, recorded
 from nfvportal.portal.audit.services import audit_record
@@ -97,6 +98,9 @@ def entity_save(*, entity: Entity, actor: Actor) -> Entity:
         if before and before.get("addresses") != after.get("addresses"):
             Interface.objects.filter(pk=entity.pk).update(is_learned=False)
         if before != after:
+            if stored and isinstance(entity, Link):
+                for target in filter(None, (app.link_changed for app in registry().apps.values())):
+                    resolve_name(target)(entity, stored)
             _affected_mark([entity, stored] if stored else [entity])
             action = f"inventory.{kind}_{'update' if before else 'create'}"
             audit_record(actor=actor, action=action, subject=str(entity), before=before, after=after)

@@ -9,20 +9,23 @@ pytestmark = pytest.mark.long
 
 SETUP = """
 import time
-from apps.wan.pairs.portal.models import WanLink
-from nfvportal.portal.inventory.models import Link
-for port, (name, state) in enumerate({"fiber": "down", "dsl": "up", "lte": "unverified"}.items(), 40100):
-    Link.objects.filter(name=name).update(tunnel_port=port)
-    report = {"state": state, "is_active": state == "up", "has_route": True, "since_s": time.time()}
-    WanLink.objects.filter(link__name=name).update(provider_report=report)
+from apps.wan.uplinks.portal.models import Uplink
+from nfvportal.portal.inventory.models import Interface, Device
+gateway = Device.objects.get(name="gw-a")
+for number, (name, state) in enumerate({"line1": "down", "line2": "up"}.items(), 10_000):
+    report = {"state": state, "is_active": state == "up", "has_route": True, "since_s": time.time(), "at_s": 2**31}
+    port = Interface.objects.create(device=gateway, name=name)
+    Uplink.objects.create(gateway=gateway, interface=port, number=number, capacity_bps=10**7, report=report)
 """
 RESTORE = """
-from apps.wan.pairs.portal.models import SitePair
+from apps.wan.internet.portal.models import WanSettings
 from nfvportal.portal.alarms.models import Alarm
-from nfvportal.portal.inventory.models import Link
-SitePair.objects.update(internet_access="unmanaged", internet_classes=[], internet_targets=[])
-Link.objects.filter(name__in=["fiber", "dsl", "lte"]).update(tunnel_port=None)
-Alarm.objects.filter(kind="wan.provider_down").delete()
+from nfvportal.portal.inventory.desired_states import roles_mark
+from nfvportal.portal.inventory.models import Interface
+WanSettings.objects.update(internet_access="unmanaged", internet_classes=[], internet_targets=[])
+Interface.objects.filter(name__startswith="line").delete()
+Alarm.objects.filter(kind="wan.uplink_down").delete()
+roles_mark("wan.gateway")
 """
 
 
@@ -40,10 +43,10 @@ def test_policy_is_saved_and_providers_appear(admin_page: Page, portal: WholePor
         page.get_by_label("Health check targets").fill("192.0.2.6, 192.0.2.7")
         page.get_by_role("button", name="Save").click()
         page.get_by_role("button", name="Confirm").click()
-        expect(page.locator("#internet-notes")).to_contain_text("Backup traffic: off.")
-        expect(page.locator("#providers tr", has_text="fiber")).to_contain_text(
+        expect(page.locator("#internet-settings")).to_contain_text("backup=off")
+        expect(page.locator("#uplink-rows tr", has_text="line1")).to_contain_text(
             "No reply from 192.0.2.6, 192.0.2.7"
         )
-        expect(page.locator("#providers tr", has_text="dsl")).to_contain_text("Active")
+        expect(page.locator("#uplink-rows tr", has_text="line2")).to_contain_text("Active")
     finally:
         portal.manage("shell", "--command", RESTORE)

@@ -135,7 +135,7 @@ def test_without_the_portal_a_branch_moves_to_its_second_headquarters_and_then_b
     shop.join(SHOP.camera, shop.CAMERA_MAC, "ipcam", wait_until)
     add_machines("dc-gw")
     attach("dc-gw", "wan1", f"{BACKUP}/30", "net", "dc", "203.0.113.5")
-    bed.enrol("dc-gw", operator.add_device("/wan/sites/add/?headquarters", name="dc"))
+    bed.enrol("dc-gw", operator.add_device("/wan/sites/add/?standalone", name="dc"))
     operator.call("wan/gateway-routing", gateway="hq-gw", connects_branches=True)
     operator.call("wan/bgp-neighbours", gateway="hq-gw", address=HOSTS["hq"], remote_as=65001)
     operator.change_pair("b1", internet_access="headquarters")

@@ -16,29 +16,36 @@ from tests.system.walk.state import (
     address,
     forward_port,
     mac_of,
+    plugged,
 )
 
 KEYS = {  # the sections in the order in which they can be created, and the key of their objects
     "block_lists": ("name",),
-    "devices": ("name",), "links": ("name",), "wan.networks": ("gateway", "name"), "wan.site_pairs": ("name",),
+    "devices": ("name",), "wan.uplinks": ("gateway", "interface"), "links": ("name",),
+    "wan.networks": ("gateway", "name"), "wan.site_pairs": ("name",), "wan.wan_settings": ("gateway",),
     "wan.gateway_routing": ("gateway",), "wan.zone_policies": ("name",), "wan.lan_settings": ("gateway",),
     "wan.port_forwards": ("gateway", "name"), "chains.attachment_points": ("device",), "chains.appliances": ("name",),
     "chains.chains": ("name",), "slices.slices": ("name",), "wan.dhcp_reservations": ("gateway", "mac"),
     "wan.standby_gateways": ("gateway",),
 }  # fmt: skip
-# What the manual says that an omitted field is.
+# A branch has these objects without naming them.
+IMPLIED = ("wan.uplinks", "wan.wan_settings")
+# What the manual says that an omitted field is. A pair that returns finds those of its gateway as they were.
+GATEWAY_DEFAULTS = {
+    "internet_access": "local",
+    "internet_fallback": False,
+    "internet_classes": [],
+    "measures_rates": True,
+    "internet_balances": True,
+}
 DEFAULTS = {
     "wan.networks": {"zone": "trusted", "address6": ""},
     "wan.site_pairs": {
         "headquarters_rank": 0,
-        "internet_fallback": False,
-        "internet_classes": [],
         "has_tcp_proxy": False,
         "has_disjoint_paths": False,
-        "measures_rates": True,
         "spreads_flows": True,
         "proxies_ipv6": True,
-        "internet_balances": True,
     },
     "wan.gateway_routing": {"connects_branches": False},
     "wan.lan_settings": {"blocked_hosts": []},
@@ -53,11 +60,11 @@ def keyed(file):
     return {(section, *map(row.get, KEYS[section])): row for section, rows in file.items() for row in rows}
 
 
-def without_defaults(section, row):
+def without_defaults(section, row, is_first=False):
     """Return a new object as it is entered. A stored one would keep the fields that are omitted."""
     defaults = DEFAULTS.get(section, {})
-    if section == "wan.site_pairs" and not row["headquarters_rank"]:
-        defaults = defaults | {"internet_access": "local"}
+    if section == "wan.site_pairs" and is_first:
+        defaults = defaults | GATEWAY_DEFAULTS
     return {name: value for name, value in row.items() if name not in defaults or value != defaults[name]}
 
 
@@ -66,7 +73,7 @@ def file_between(before, after):
     stored = keyed(document(before)) if before else {}
     found = {section: [] for section in KEYS}
     for key, row in keyed(document(after)).items():
-        found[key[0]].append(row if key in stored else without_defaults(key[0], row))
+        found[key[0]].append(row if key in stored else without_defaults(key[0], row, not before))
     return found
 
 
@@ -158,8 +165,29 @@ def document(state):
         if own["attachment"]:
             _add_chains(add, site, own)
         if site != "hq" and not own["deleted"]:
-            _add_branch(add, site, own)
+            _add_branch(add, site, own, plugged(state, "hq"))
+        elif own["uplinks"]:
+            for n in own["uplinks"]:
+                add("wan.uplinks", gateway=site, interface=f"wan{n}", capacity_bps=_capacity_bps(site, n))
+            settings = {"internet_access": own["internet"]} if site == "hq" else _gateway_settings(own)
+            add("wan.wan_settings", gateway=site, **settings)
     return found
+
+
+def _capacity_bps(site, n):
+    return (20 if site == "hq" else 6) * 10**7 // n
+
+
+def _gateway_settings(own):
+    return {
+        "internet_access": own["internet"],
+        "internet_fallback": own["fallback"],
+        "internet_classes": [f"{name}={mode}" for name, mode in own["classes"].items()],
+        "traffic_classes": ["voice", "bulk"] * own["qos"],
+        "class_matches": [f"voice=udp:{UDP}", f"bulk=tcp:{TCP}"],
+        "measures_rates": own["rates"],
+        "internet_balances": own["balance"],
+    }
 
 
 def _add_chains(add, site, own):
@@ -190,17 +218,20 @@ def _add_chains(add, site, own):
         )
 
 
-def _add_pair(add, site, own, hub):
+def _add_pair(add, site, own, hub, lines):
     name, is_backup = site if hub == "hq" else f"{site}-{hub}", hub == BACKUP
-    for n in own["uplinks"]:
+    links = {
+        (n, line): f"{name}-{'spare' if line == 2 else 'wan'}{n}" for n in own["uplinks"] for line in lines
+    }
+    for (n, line), link in links.items():
         add(
             "links",
-            name=f"{name}-wan{n}",
+            name=link,
             kind="wan",
             a=f"{site}:wan{n}",
-            b=f"{hub}:wan1",
-            capacity_bps=6 * 10**7 // n,
-            tunnel_port=40000 + 100 * is_backup + 10 * int(site[1]) + n,
+            b=f"{hub}:wan{line}",
+            capacity_bps=_capacity_bps(site, n),
+            tunnel_port=40000 + 200 * (line - 1) + 100 * is_backup + 10 * int(site[1]) + n,
         )
     add(
         "wan.site_pairs",
@@ -208,30 +239,24 @@ def _add_pair(add, site, own, hub):
         headquarters_rank=own["backup"] + is_backup,
         gateway_a=site,
         gateway_b=hub,
-        links=[f"{name}-wan{n}" for n in own["uplinks"]],
+        links=list(links.values()),
         virtual_subnets=[],
         remote_prefixes=["10.21.1.0/24" if is_backup else AGGREGATE if own["aggregate"] else LISTED],
         probe_interval_ms=400,
         probe_multiplier=5,
         hold_max_s=2,
-        internet_access=own["internet"],
-        internet_fallback=own["fallback"],
         has_tcp_proxy=own["proxy"],
-        internet_classes=[f"{name}={mode}" for name, mode in own["classes"].items()],
-        traffic_classes=["voice", "bulk"] * own["qos"],
-        class_matches=[f"voice=udp:{UDP}", f"bulk=tcp:{TCP}"],
         call_copies="always" if own["copies"] else "never",
         has_disjoint_paths=own["disjoint"],
-        measures_rates=own["rates"],
         spreads_flows=own["spread"],
         proxies_ipv6=own["proxy6"],
-        internet_balances=own["balance"],
+        **_gateway_settings(own),
     )
 
 
-def _add_branch(add, site, own):
+def _add_branch(add, site, own, lines):
     for hub in ("hq", BACKUP) if own["backup"] else ("hq",):
-        _add_pair(add, site, own, hub)
+        _add_pair(add, site, own, hub, lines if hub == "hq" else [1])
     if each := own["slice"]:
         add(
             "slices.slices",

@@ -1,8 +1,8 @@
 """The walk's topology. Agents reach the portal through their uplinks.
 
 b1a, b1b -- b1 =wan1..3=+       +- web       A host is named after its site and network.
-b2a, b2b -- b2 =wan1..3=+- net -+- portal    wan2 is behind carrier NAT, and only wan1 has IPv6.
-hqa, hqb -- hq --wan1---+                    Each gateway has an appliance, which drops the port ``UDP``.
+b2a, b2b -- b2 =wan1..3=+- net -+- portal    A branch's wan2 is behind NAT, and only wan1 has IPv6.
+hqa, hqb -- hq =wan1..2=+                    Each gateway has an appliance, which drops the port ``UDP``.
 
 ``net`` is each provider's router, and routes the sites' addresses to a gateway to probe it. All ports have GRO and TSO.
 The backup headquarters is on ``net`` too. The standby has uplinks of its own, and shares the LANs of b2.
@@ -33,7 +33,6 @@ from tests.bed.processes import run
 from tests.system.walk.state import (
     BACKUP,
     BACKUP_ADDRESS,
-    BRANCHES,
     FIRST,
     HOSTS,
     SITES,
@@ -43,6 +42,8 @@ from tests.system.walk.state import (
     WEB_6,
     address,
     mac_of,
+    plugged,
+    ports,
     public,
     uplink_ends,
 )
@@ -52,8 +53,8 @@ ALLOTTED = (
     r"|(?<=metric )\d{10}|(?<=link_)\d+"
 )
 TUNNEL_ADDRESSES = r", '169\.254\.[-./\d]+'"  # in a set, nft merges those that happen to be adjacent
-FORMER_UPLINK = r""", '("wan3"|198\.51\.100\.(76|140)/30)'"""  # the firewall remembers it
-FORMER_NETWORKS = r"^hq: table ip6? nfvportal_wan_firewall . set rejected . elements"  # likewise
+FORMER_UPLINK = r""", '("wan3"|198\.51\.100\.(76|140)/30|203\.0\.113\.8/30)'"""  # the firewall remembers it
+FORMER_NETWORKS = r"^hq: table ip6? nfvportal_wan_firewall . set (rejected|uplinks) . elements"  # likewise
 # Ports stay as they were set up, and a host stays with a backup provider while it has flows there.
 # The agent keeps its own routes to the portal (protocol 219) for ten minutes.
 MAY_STAY = (
@@ -92,7 +93,7 @@ def cable(bed):
     interfaces = []
     for site in SITES:
         _add_appliance(site)
-        for n in (1,) if site == "hq" else (1, 2, 3):
+        for n in ports(site):
             own, router = uplink_ends(site, n)
             attach(site, f"wan{n}", f"{own}/30", "net", f"{site}-wan{n}", router, is_default=False)
             plug(site, n)
@@ -113,7 +114,6 @@ def cable(bed):
         with at(machine):
             for _, interface in socket.if_nameindex():
                 offloads_on(interface)
-    _route_to("hq", 1)
     follow(None, FIRST)
     return {"sites": [{"name": site} for site in (*SITES, BACKUP)], "interfaces": interfaces}
 
@@ -182,14 +182,14 @@ def follow(before, after):
             if new:
                 ip(host, f"address add {new}/{length} dev eth0")
                 ip(host, f"-{version} route replace default via {address(after, host, version, 1)}")
-    for site, n in itertools.product(BRANCHES, (1, 2, 3)):
+    for site, n in ((each, n) for each in SITES for n in ports(each)):
         if not before or any(
             before[f"{site}.{name}"] != after[f"{site}.{name}"] for name in ("cut", "uplinks")
         ):
             sh("net", f"ip link set {site}-wan{n} {'down' if after[f'{site}.cut'] == n else 'up'}")
             if n != after[f"{site}.cut"]:
                 _route_to(site, n)
-            if n in after[f"{site}.uplinks"]:
+            if n in plugged(after, site):
                 plug(site, n)
             else:
                 ip(site, f"link set wan{n} down")

@@ -11,7 +11,7 @@ from tests.system.walk.state import (
     EXCEPTING,
     FOR_B,
     HOSTS,
-    HQ,
+    HQ_LINES,
     HTTP,
     SITES,
     SSH,
@@ -50,6 +50,10 @@ class Outcome(NamedTuple):
     gateways: tuple = ()  # whom to ask for an explanation
 
 
+def is_from_headquarters(outcome):
+    return not set(outcome.seen_as).isdisjoint(HQ_LINES.values())
+
+
 class Model:
     """An end of a flow is a host's name, "web", "gateway", or "net" for a provider's router."""
 
@@ -68,7 +72,11 @@ class Model:
         ]
         for client, server, version in itertools.product(HOSTS, [*HOSTS, "web"], (4, 6)):
             ends = address(state, client, version), address(state, server, version)
-            if client != server and all(ends) and (client[:2], server) != ("hq", "web"):
+            if (
+                client != server
+                and all(ends)
+                and (server != "web" or client[:2] != "hq" or is_managed(state, "hq"))
+            ):
                 own = services if version == 4 else services[1:4:2] if server == "web" else services[1:4]
                 if version == 4 and client[2] == "a" and client[:2] != server[:2]:
                     own = [*own, ("tcp", TRANSLATED)]
@@ -83,7 +91,7 @@ class Model:
                 found[flow] = self.to_gateway(flow)
         for site, slot, client in itertools.product(SITES, (1, 2), ["web", *HOSTS]):
             if address(state, client) and (client == "web" or state[f"{site}.forward{slot}"]):
-                for entry in sorted({HQ, *(public(site, n) for n in working(state, site) if n != 2)}):
+                for entry in self.entries(site):
                     for protocol, kind in (("tcp", ""), ("udp", "steady")):
                         flow = Flow(
                             client, address(state, client), entry, protocol, forward_port(site, slot), kind
@@ -92,6 +100,11 @@ class Model:
         for site in SITES:
             found |= self.from_providers(site)
         return {flow: outcome for flow, outcome in found.items() if outcome.server != "?"}
+
+    def entries(self, site):
+        """Return the public addresses at which a site could publish a port."""
+        own = {public(site, n) for n in working(self.state, site) if n != 2}
+        return sorted(own | {public("hq", n) for n in working(self.state, "hq")})
 
     def from_providers(self, site):
         """Return the outcomes of what the providers send unasked: to the hosts behind a gateway, and to its ports."""
@@ -103,7 +116,7 @@ class Model:
                 found[Flow("net", router, address(self.state, host), "udp", UDP)] = Outcome(None)
             if is_managed(self.state, site):
                 found |= {Flow("net", router, own, "tcp", port): Outcome(None) for port in (SSH, TCP)}
-            elif not self.state.get(f"{site}.deleted"):
+            else:
                 flow = Flow("net", router, own, "tcp", TCP)
                 has_rules = any("to gateway" in rule for rule in self.state[f"{site}.rules"])
                 found[flow] = Outcome("?" if has_rules else site)
@@ -122,7 +135,7 @@ class Model:
         """Return those of a branch's Internet traffic while its headquarters is lost. The backup has no rules."""
         return {
             flow: Outcome("web" if self.allow((site,), flow, "web") else None, (BACKUP_ADDRESS,))
-            if outcome.seen_as == (HQ,)
+            if is_from_headquarters(outcome)
             else outcome
             for flow, outcome in self.outcomes().items()
             if (flow.client[:2], flow.destination) == (site, WEB)
@@ -243,9 +256,8 @@ class Model:
         site = flow.client[:2]
         if not is_managed(self.state, site):  # the rest depends on the gateway's own routes and NAT
             return Outcome("?" if self.allow((site,), flow, "web") else None)
-        mode = self.state[f"{site}.classes"].get(
-            {UDP: "voice", TCP: "bulk"}.get(flow.port), self.state[f"{site}.internet"]
-        )
+        classes = self.state.get(f"{site}.classes", {})
+        mode = classes.get({UDP: "voice", TCP: "bulk"}.get(flow.port), self.state[f"{site}.internet"])
         if ":" in flow.source:  # the gateway's own IPv6 route leads over wan1
             is_routed = mode == self.state[f"{site}.internet"] == "local" and 1 in working(self.state, site)
             passes = is_routed and flow.source.startswith("2001:") and self.allow((site,), flow, "web")
@@ -254,14 +266,13 @@ class Model:
             )
         sites = (site, "hq") if mode == "headquarters" else (site,)
         exits = tuple(public(sites[-1], n) for n in working(self.state, sites[-1]))
-        if flow.kind == "steady" and self.state[f"{site}.classes"]:
+        if flow.kind == "steady" and classes:
             return Outcome("?")  # "a connection's first packet decides"
         return Outcome("web" if mode != "off" and self.allow(sites, flow, "web") else None, exits, sites)
 
     def to_gateway(self, flow):
         site = flow.client[:2]
-        is_cut_off = self.state.get(f"{site}.internet") == "off" or self.state.get(f"{site}.deleted")
-        if flow.port == 53 and is_cut_off:
+        if flow.port == 53 and self.state[f"{site}.internet"] == "off":
             return Outcome("?")
         verdict = self.rule_verdict(site, flow, "gateway")
         if flow.port != 53:
@@ -277,7 +288,7 @@ class Model:
         return Outcome(site, (flow.source,), (site,))
 
     def to_forward(self, flow, site, forward):
-        entry, home = "hq" if flow.destination == HQ else site, flow.client[:2]
+        entry, home = "hq" if flow.destination in HQ_LINES.values() else site, flow.client[:2]
         server = forward and next(
             (each for each in HOSTS if address(self.state, each) == forward["target"]), None
         )

@@ -98,6 +98,8 @@ def configurations():
     half = len(found) // 2
     for number, both in enumerate(itertools.zip_longest(found[half:], found[:half])):
         state = FIRST | {"hq.connects": number % 2 == 0, "b2.standby": both[0] in with_standby}
+        if number % 3 == 1:
+            state |= {"hq.uplinks": [1, 2], "hq.internet": "local"}
         for site, row in zip(reversed(BRANCHES), filter(None, both), strict=False):
             own = {name: values[at] for (name, values), at in zip(FEATURES.items(), row, strict=True)}
             own["b"] = {"subnet": 3, "zone": own.pop("zone"), "ipv6": "global"}

@@ -3,8 +3,10 @@
 import json
 import time
 
-from tests.system.walk.document import KEYS, document, file_between, keyed, without_defaults
+from tests.system.walk.document import IMPLIED, KEYS, document, file_between, keyed, without_defaults
 from tests.system.walk.state import (
+    BACKUP,
+    BRANCHES,
     CHAINS,
     working,
 )
@@ -76,6 +78,9 @@ class Portal:
                 f"chains/plans/{self.rows('chains/plans/', 'chain=' + new['name'])[0]['id']}/apply/",
                 {},
             )
+        if not old and section in IMPLIED:
+            stored = (row for row in self.rows(path) if all(row[name] == new[name] for name in KEYS[section]))
+            old = next(stored, None)
         if not old:
             return self.api("POST", path, new)
         path += next(
@@ -98,10 +103,13 @@ class Portal:
     def by_rest(self, before, after):
         self.release_standby(after)
         old, new = keyed(document(before)), keyed(document(after))
-        gone = [key for key in reversed(old) if key not in new]
+        connected = {site for site in BRANCHES if not after[f"{site}.deleted"]}
+        gone = [
+            key for key in reversed(old) if key not in new and not (key[0] in IMPLIED and key[1] in connected)
+        ]
         changed = [key for key in new if new[key] != old.get(key)]
         for key in sorted(
-            gone + changed, key=lambda key: key in gone and key[0] == "links"
+            gone + changed, key=lambda key: key in gone and key[0] in ("links", "wan.uplinks")
         ):  # a link leaves its pair first
             if key[0] == "chains.chains":
                 until(180, self.pending_devices)
@@ -176,10 +184,14 @@ class Portal:
             if row["state"] == "applying"
         ]
         for row in self.rows("wan/links/"):
-            if (row["state"] not in ("down", "unknown")) != (
-                int(row["name"][-1]) in working(state, row["name"][:2])
-            ):
-                found.append(f"link {row['name']} {row['state']}")
+            name = row["name"]
+            has_far_end = BACKUP in name or (2 if "spare" in name else 1) in working(state, "hq")
+            works = has_far_end and int(name[-1]) in working(state, name[:2])
+            if (row["state"] not in ("down", "unknown")) != works:
+                found.append(f"link {name} {row['state']}")
+        for row in self.rows("wan/uplink-status/"):
+            if (row["state"] == "up") != (int(row["interface"][-1]) in working(state, row["gateway"])):
+                found.append(f"uplink {row['gateway']}:{row['interface']} {row['state']}")
         for row in self.rows("chains/chains/"):
             if row["status"] != "live" or row["deployment"]["chain_version"] != row["version"]:
                 found.append(f"chain {row['name']} {row['status']}")

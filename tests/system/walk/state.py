@@ -3,6 +3,7 @@
 SITES, BRANCHES = {"hq": 20, "b1": 11, "b2": 12}, ("b1", "b2")  # a site's networks are in 10.NUMBER.0.0/16
 HOSTS = [site + network for site in SITES for network in "ab"]
 WEB, WEB_6, HQ = "192.0.2.6", "2001:db8:ffff::6", "203.0.113.2"
+HQ_LINES = {1: HQ, 2: "203.0.113.10"}
 LISTED = "10.20.0.0/22"  # the remote prefix; 10.20.4.0/24 is routed only as a trusted network
 AGGREGATE = "10.0.0.0/8"  # a remote prefix that also covers the branches
 SSH, HTTP, TCP, UDP, TRANSLATED = 22, 80, 8562, 8563, 8564
@@ -18,7 +19,9 @@ EXCEPTING = "url_filter except in b"
 BACKUP, BACKUP_ADDRESS, STANDBY = "h2", "203.0.113.6", "b2-gw2"
 
 BONDING = ("rates", "spread", "proxy6", "balance")
+# A branch that is "deleted" has no site pair, and so is an office by itself.
 FIRST = {"hq.connects": False, "b2.standby": False}
+FIRST |= {"hq.uplinks": [], "hq.internet": "unmanaged", "hq.cut": None}
 for _site in SITES:
     _own = {"a": {"subnet": 1, "zone": "trusted", "ipv6": True}, "b": None, "rules": [], "usage": True}
     _own |= dict.fromkeys(("forward1", "forward2", "attachment", "block", "skips", *CHAINS))
@@ -51,23 +54,31 @@ def address(state, host, version=4, last=10):
 
 
 def public(site, uplink):
-    return HQ if site == "hq" else f"198.51.100.{64 * int(site[1]) + 4 * uplink + 2}"
+    return HQ_LINES[uplink] if site == "hq" else f"198.51.100.{64 * int(site[1]) + 4 * uplink + 2}"
 
 
 def uplink_ends(site, uplink):
     """Return the addresses of the gateway and of its router."""
-    own = f"192.168.{site[1]}.2" if uplink == 2 else public(site, uplink)
+    own = f"192.168.{site[1]}.2" if uplink == 2 and site != "hq" else public(site, uplink)
     head, last = own.rsplit(".", 1)
     return own, f"{head}.{int(last) - 1}"
 
 
+def ports(site):
+    return tuple(HQ_LINES) if site == "hq" else (1, 2, 3)
+
+
+def plugged(state, site):
+    """Return the lines in use. A headquarters has one even if it declares no uplink."""
+    return state[f"{site}.uplinks"] or [1] * (site == "hq")
+
+
 def working(state, site):
-    return [1] if site == "hq" else [n for n in state[f"{site}.uplinks"] if n != state[f"{site}.cut"]]
+    return [n for n in plugged(state, site) if n != state[f"{site}.cut"]]
 
 
 def is_managed(state, site):
-    """Whether a site is a branch whose pair manages its Internet access."""
-    return site in BRANCHES and not state[f"{site}.deleted"] and state[f"{site}.internet"] != "unmanaged"
+    return state[f"{site}.internet"] != "unmanaged"
 
 
 def forward_port(site, slot):
@@ -97,13 +108,18 @@ def is_valid(state):
             return False
         if state[f"{site}.nat"] and any(rule.startswith("deny 10.") for rule in state[f"{site}.rules"]):
             return False
+    if is_managed(state, "hq") and not state["hq.uplinks"]:
+        return False
+    if state["hq.cut"] and not (is_managed(state, "hq") and state["hq.cut"] in state["hq.uplinks"]):
+        return False
     return all(_is_valid_branch(state, site) for site in BRANCHES)
 
 
 def _is_valid_branch(state, site):
     if state[f"{site}.deleted"]:
-        names = ("slice", "reservation", "standby", "forward1", "forward2")
-        needs_pair = any(state.get(f"{site}.{name}") for name in names)
+        ways = [state[f"{site}.internet"], *state[f"{site}.classes"].values()]
+        ways += [(state[f"{site}.forward{slot}"] or {}).get("via") for slot in (1, 2)]
+        needs_pair = "headquarters" in ways or state[f"{site}.slice"] or state[f"{site}.reservation"]
         if needs_pair or any("site:hq" in rule for rule in state[f"{site}.rules"]):
             return False
     return state[f"{site}.cut"] in (None, *state[f"{site}.uplinks"])

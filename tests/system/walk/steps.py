@@ -10,7 +10,6 @@
 import random
 
 from tests.system.walk.state import (
-    BONDING,
     BRANCHES,
     CHAINS,
     EXCEPTING,
@@ -36,12 +35,10 @@ REFUSED = {
     "network_on_appliance": ("wan.networks", {"interface": "wall0"}),
     "network_on_loopback": ("wan.networks", {"interface": "lo"}),
 }
-# A deleted pair returns with the defaults.
-NEW_PAIR = {"internet": "local", "fallback": False, **dict.fromkeys(BONDING, True)}
 
 
 def has_spare(state, site, kind):
-    return state.get(f"{site}.{SPARES[kind]}") and not state[f"{site}.deleted"]
+    return state.get(f"{site}.{SPARES[kind]}") and (kind == "takeover" or not state[f"{site}.deleted"])
 
 
 def draw_rules(dice, old, host_address):
@@ -96,6 +93,10 @@ def draw_value(dice, state, site, name):
                 "target": address(state, host),
                 "sources": sources,
             }
+        case "internet" if site == "hq":
+            return pick(("local", "unmanaged"))
+        case "uplinks" if site == "hq":
+            return pick(([], [1], [1, 2], [1, 2]))
         case "internet":
             return pick(("local", "local", "headquarters", "headquarters", "off", "unmanaged"))
         case "classes":
@@ -171,8 +172,6 @@ def draw_step(dice, state, undo):
             values = {key: draw_value(dice, state, site, name)}
             if name in CHAINS and not state[f"{site}.attachment"]:
                 values[f"{site}.attachment"] = draw_value(dice, state, site, "attachment")
-            if name == "deleted" and state[key]:
-                values |= {f"{site}.{each}": value for each, value in NEW_PAIR.items()}
             step = {"set": values, "by": dice.choice(("rest", "rest", "file"))}
         if state | values != state and is_valid(state | values):
             return step

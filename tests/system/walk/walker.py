@@ -32,7 +32,9 @@ from tests.system.walk.state import (
     FIRST,
     HOSTS,
     HQ,
+    HQ_LINES,
     HTTP,
+    SITES,
     STANDBY,
     TRANSLATED,
     WEB,
@@ -41,6 +43,7 @@ from tests.system.walk.state import (
     is_valid,
     mac_of,
     network,
+    plugged,
     working,
 )
 from tests.system.walk.steps import REFUSED, SPARES, has_spare
@@ -110,7 +113,7 @@ class Walk:
     def failover(self, site):
         """Part a branch from its headquarters for a while; return what was wrong meanwhile."""
         hook = "type filter hook forward priority 0"
-        nft("net", f'table ip lost {{ chain lost {{ {hook}; iifname "{site}-*" oifname hq-wan1 drop; }}; }}')
+        nft("net", f'table ip lost {{ chain lost {{ {hook}; iifname "{site}-*" oifname "hq-*" drop; }}; }}')
         found = self.check_reach(Model(self.state).on_backup(site))
         nft("net", "delete table ip lost")
         return found
@@ -118,11 +121,11 @@ class Walk:
     def change(self, step, after):
         portal, before, earlier = self.portal, self.state, self.portal.change_ids()
         keys = [key for key in FIRST if before[key] != after[key]]
-        for site in BRANCHES:
-            for n in set(after[f"{site}.uplinks"]) - set(before[f"{site}.uplinks"]):
+        for site in SITES:
+            for n in set(plugged(after, site)) - set(plugged(before, site)):
                 plug(site, n)
-            if "home" in step:
-                portal.reserve(after, site)
+        for site in BRANCHES if "home" in step else ():
+            portal.reserve(after, site)
         if "revert" in step:
             portal.revert(self.undo.pop(step["revert"])[1])
         elif "home" in step or step.get("by") == "file":
@@ -207,10 +210,10 @@ class Walk:
         sites = {flow.client[:2], earlier[flow].server[:2], *earlier[flow].gateways}
         if before.get(f"{flow.client[:2]}.internet") == "headquarters" and flow.port > 9000:
             sites.add("hq")
-        names = {key[3:] for key in changed if key[:2] in sites or flow.destination == HQ}
+        names = {key[3:] for key in changed if key[:2] in sites or flow.destination in HQ_LINES.values()}
         if len(step.get("set", ())) > 2:
             return True  # the chains and networks of a large file change one after the other
-        if names & {*SPARES, "standby", "deleted"}:
+        if names & {*SPARES, "standby"} or ("deleted" in names and flow.destination != WEB):
             return True
         if "flush" in names:
             return True  # packets go astray until the repair

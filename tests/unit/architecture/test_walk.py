@@ -15,6 +15,7 @@ from tests.system.walk.steps import draw_jump, reduced
 LEFT_OUT = {
     "changes no packet": {
         "wan.site_pairs": "has_fast_samples",
+        "wan.uplinks": "provider",
         "wan.standby_gateways": "router_id",
         "chains.chains": "title packet_bytes slo_p99_ms keeps_awake copy_of",
         "chains.attachment_points": "variables server_prefixes",
@@ -22,6 +23,8 @@ LEFT_OUT = {
     },
     "decides when or by which link a packet passes, not whether": {
         "wan.site_pairs": "probe_port hold_base_s tcp_bypass class_avoids class_limits internet_targets",
+        "wan.wan_settings": "internet_targets",
+        "wan.uplinks": "upload_bps cost_per_gb monthly_gb",
         "chains.appliances": "probe probe_source probe_destination probe_port probe_gateway is_draining",
         "chains.attachment_points": "offloads_flows",
     },
@@ -46,6 +49,7 @@ LEFT_OUT = {
     },
     "is not in the model yet, and is tested alone": {
         "wan.site_pairs": "internet_inbound internet_allows_ssh",
+        "wan.wan_settings": "internet_inbound internet_allows_ssh",
         "wan.lan_settings": "inbound_exceptions",
         "chains.attachment_points": "skipped_networks",
         "chains.chains": "priority is_one_way",
@@ -57,7 +61,7 @@ LEFT_OUT = {
 def test_each_gateway_and_chain_setting_is_in_the_walk_or_has_a_reason():
     sections = [name for name in registry().config_sections if name.startswith(("wan.", "chains."))]
     known = {(name, field) for name in sections for field in section_named(name, None).fields}
-    files = (document(FIRST | draw_jump(random.Random(seed), 60)["set"]) for seed in range(5))
+    files = (document(FIRST | draw_jump(random.Random(seed), 60)["set"]) for seed in range(20))
     walked = {(name, field) for file in files for name in file for row in file[name] for field in row}
     assert known - walked == {
         (name, field) for each in LEFT_OUT.values() for name in each for field in each[name].split()

@@ -60,7 +60,8 @@ def test_the_chain_file_example_is_valid() -> None:
 def test_every_csv_column_is_listed(table: str) -> None:
     row = re.search(rf"^\| `{table}` \|.*", (REFERENCE / "file-formats.md").read_text(), re.MULTILINE)
     assert row
-    assert set(columns_of(table)) <= set(re.findall(r"`(\w+)`", row[0]))
+    linked = "".join((REFERENCE / name).read_text() for name in re.findall(r"\((\S+\.md)\)", row[0]))
+    assert set(columns_of(table)) <= set(re.findall(r"`(\w+)`", row[0] + linked))
 
 
 async def output_of(command: list[str], environment: dict[str, str]) -> tuple[str, str]:

@@ -26,8 +26,9 @@ VIEWER, OPERATOR, ADMIN = Role.VIEWER, Role.OPERATOR, Role.ADMIN
 EDITED = {"GET": Rule(VIEWER), "PUT": Rule(ADMIN, 428), "PATCH": Rule(ADMIN, 428), "DELETE": Rule(ADMIN, 428)}
 LISTED = {"GET": Rule(VIEWER), "POST": Rule(ADMIN, 400)}
 READ = {"GET": Rule(VIEWER)}
-LAN_TABLES = ("networks", "dhcp-reservations", "port-forwards", "lan-settings")
+GATEWAY_TABLES = ("uplinks", "wan-settings", "networks", "dhcp-reservations", "port-forwards", "lan-settings")
 LAN_FORMS = (
+    *("set-up", "wan-settings", "connect", "branches/add", "tunnels/add", "links/{pk}"),
     "headquarters/add",
     "headquarters/{pk}",
     "uplinks/add",
@@ -247,9 +248,11 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/gateway-routing/{pk}/": EDITED,
     "/api/v1/wan/bgp-neighbours/": LISTED,
     "/api/v1/wan/bgp-neighbours/{pk}/": EDITED,
-    **{f"/api/v1/wan/{table}/": LISTED for table in (*LAN_TABLES, "zone-policies")},
-    **{f"/api/v1/wan/{table}/{{pk}}/": EDITED for table in (*LAN_TABLES, "zone-policies")},
+    **{f"/api/v1/wan/{table}/": LISTED for table in (*GATEWAY_TABLES, "zone-policies")},
+    **{f"/api/v1/wan/{table}/{{pk}}/": EDITED for table in (*GATEWAY_TABLES, "zone-policies")},
     "/api/v1/wan/lan-status/": {"GET": Rule(VIEWER, 404)},
+    **{f"/api/v1/wan/uplink-status/{one}": READ for one in ("", "{pk}/")},
+    "/api/v1/wan/gateways/{name}/troubleshoot/": {"GET": Rule(VIEWER, 404), "POST": Rule(OPERATOR, 404)},
     **HISTORY,
     "/api/v1/wan/standbys/": LISTED,
     "/api/v1/wan/standbys/{pk}/": EDITED,
@@ -464,7 +467,7 @@ BY_SITE = {
     ),
     *(
         f"GET /api/v1/wan/{table}/{one}"
-        for table in ("standbys", "gateway-routing", "bgp-neighbours", *LAN_TABLES)
+        for table in ("standbys", "gateway-routing", "bgp-neighbours", "uplink-status", *GATEWAY_TABLES)
         for one in ("", "{pk}/")
     ),
     *(f"{method} /api/v1/wan/failover-tests/" for method in ("GET", "POST")),
@@ -472,6 +475,7 @@ BY_SITE = {
     "GET /wan/gateways/{name}/routing/",
     "GET /api/v1/wan/lan-status/",
     *(f"{method} /api/v1/wan/site-pairs/{{pk}}/troubleshoot/" for method in ("GET", "POST")),
+    *(f"{method} /api/v1/wan/gateways/{{name}}/troubleshoot/" for method in ("GET", "POST")),
     "GET /wan/pairs/{name}/troubleshoot/",
     "GET /wan/gateways/{name}/",
     *("GET /api/v1/wan/failovers/{pk}/", "GET /api/v1/wan/site-pairs/export/", "PUT /api/v1/wan/map/"),

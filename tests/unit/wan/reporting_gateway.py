@@ -7,10 +7,12 @@ from types import SimpleNamespace
 import pytest
 from django.utils import timezone
 
-from apps.wan.formats.gateway_spec import parse_gateway_spec
+from apps.wan.formats.gateway_spec import GatewaySettings, parse_gateway_spec
+from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.history.agent import reporter
 from apps.wan.history.portal.series import link_series
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.pairs.portal.models import SitePair, WanLink
 from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.role_host import HostedContext
@@ -39,7 +41,8 @@ class Gateway:
             HostedContext(device.name, ROLE, folder, self.outbox, None, None, self.telemetry)
         )
         self.reporter.configure(
-            [each.spec for each in parse_gateway_spec(gateway_spec(device))], counts_usage=True
+            [each.spec for each in parse_gateway_spec(gateway_spec(device))],
+            GatewaySettings(lan=LanSpec(counts_usage=True)),
         )
 
     def run(self, seconds, **values):
@@ -88,6 +91,7 @@ def series(resolution):
 @pytest.fixture
 def start(pair, tmp_path, monkeypatch):
     def start(side="gateway_a", **settings):
+        WanSettings.objects.update(traffic_classes=settings.pop("traffic_classes", []))
         SitePair.objects.update(**{"has_fast_samples": False} | settings)
         return Gateway(getattr(pair, side), tmp_path, monkeypatch)
 

@@ -137,7 +137,7 @@ def test_comparison_of_200_pairs_writes_nothing_while_nothing_is_new() -> None:
     reconcile()
     with CaptureQueriesContext(connection) as queries:
         reconcile()
-    assert len(queries) <= 23
+    assert len(queries) <= 25
     assert not [
         row for row in queries if not row["sql"].lstrip().startswith("SELECT") or "FOR UPDATE" in row["sql"]
     ]

@@ -12,6 +12,7 @@ from apps.wan.history.portal.report import month_report
 from apps.wan.pairs.portal.models import LinkLatest, SitePair, WanLink
 from apps.wan.pairs.portal.peer_losses import losses_settle
 from apps.wan.tasks import record_reachability
+from apps.wan.uplinks.portal.models import Uplink
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device, Site
@@ -172,7 +173,8 @@ def test_a_provider_that_returns_just_before_its_tunnel_keeps_the_blame(
         status="online", status_since=start + timedelta(seconds=online_s), last_seen_at=now
     )
     provider = {"state": "up", "since_s": start.timestamp() + provider_up_s, "at_s": now.timestamp()}
-    WanLink.objects.filter(link__name="dsl").update(provider_report=provider)
+    end = WanLink.objects.get(link__name="dsl").link.a
+    Uplink.objects.create(gateway=end.device, interface=end, number=10_000, capacity_bps=1, report=provider)
     losses_settle()
     for device in ("gw-a", "gw-b"):
         silent(start, device, None, 780)

@@ -4,7 +4,7 @@ import pytest
 
 from apps.wan.pairs.portal.branches import Uplink, branch_add
 from apps.wan.pairs.portal.headquarters import headquarters_add
-from apps.wan.pairs.portal.services import EDITABLE, pair_save
+from apps.wan.pairs.portal.services import OWN_FIELDS, pair_save
 from tests.unit.wan.branches import device_make
 
 pytestmark = pytest.mark.django_db
@@ -32,7 +32,7 @@ def backup_of_a_proxied_pair(**interfaces):
 
 def test_a_backup_gets_the_tcp_proxy_and_the_other_settings():
     first, backup = backup_of_a_proxied_pair(lan0=["10.20.0.2/24"])
-    differing = {name for name in EDITABLE if getattr(first, name) != getattr(backup, name)}
+    differing = {name for name in OWN_FIELDS if getattr(first, name) != getattr(backup, name)}
     assert differing == {"name", "gateway_b", "headquarters_rank"}
 
 

@@ -4,7 +4,6 @@ import pytest
 
 from apps.wan.bonding.portal.selectors import BONDING_FIELDS
 from apps.wan.gateway.portal.specs import gateway_spec
-from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.services import pair_fields_save
 from tests.support.people import session_client
 
@@ -13,9 +12,9 @@ pytestmark = pytest.mark.django_db
 
 def test_a_pair_without_them_gets_hints(pair):
     admin = session_client("admin")
-    SitePair.objects.update(**dict.fromkeys(BONDING_FIELDS, False))
+    pair_fields_save(entity=pair, fields=dict.fromkeys(BONDING_FIELDS, False), actor="test")
     assert "Spread flows lets UDP" in admin.get(f"/sites/{pair.gateway_a.site_id}/wan/").content.decode()
-    SitePair.objects.update(**dict.fromkeys(BONDING_FIELDS, True))
+    pair_fields_save(entity=pair, fields=dict.fromkeys(BONDING_FIELDS, True), actor="test")
     assert (
         "Get more from these links" not in admin.get(f"/sites/{pair.gateway_a.site_id}/wan/").content.decode()
     )

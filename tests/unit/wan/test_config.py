@@ -75,7 +75,7 @@ def test_a_change_keeps_the_probe_key_and_the_history_of_links(document):
     before = SitePair.objects.get().probe_key_sealed, set(WanLink.objects.values_list("pk", flat=True))
     assert apply(pair(probe_multiplier=5)) == ["update wan.site_pairs lyon"]
     row = SitePair.objects.get()
-    assert (row.probe_multiplier, row.traffic_classes) == (5, ["voice", "backup"])
+    assert (row.probe_multiplier, row.branch.traffic_classes) == (5, ["voice", "backup"])
     assert (row.probe_key_sealed, set(row.links.values_list("pk", flat=True))) == before
 
 

@@ -3,7 +3,6 @@
 import pytest
 
 from apps.wan.gateway.portal.specs import gateway_spec
-from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.lan.portal.models import LanSettings
 from apps.wan.lan.portal.services import lan_save
 from apps.wan.pairs.portal.branches import Uplink, branch_add
@@ -63,20 +62,20 @@ def test_any_gateway_has_exceptions_of_its_own(hub, admin_client):
 
 
 @pytest.mark.parametrize(
-    ("mode", "rejected"),
-    [("local", PRIVATE), ("off", ["0.0.0.0/0", "::/0"]), ("unmanaged", [])],
+    ("mode", "left"), [("local", "local"), ("off", "off"), ("headquarters", "off"), ("unmanaged", None)]
 )
-def test_the_firewall_outlives_the_last_site_pair(hub, admin_client, mode, rejected):
+def test_the_firewall_outlives_the_last_site_pair(hub, admin_client, mode, left):
     pair = change(add(hub, "lyon", "10.1.1.0/24"), internet_access=mode, internet_inbound=["tcp:2222"])
     before = firewall(pair.gateway_a)
     pair_delete(pair=pair, actor="test")
     assert firewall(pair.gateway_a) == before | {
         "former_uplinks": ["eth1", "eth2"],
         "former_subnets": ["10.1.1.0/24"],
-        "rejected_prefixes": sorted([REMOTE, *rejected]),
+        "rejected_prefixes": [REMOTE],
     }
     assert firewall(hub) == {"former_uplinks": ["wan0"], "rejected_prefixes": ["10.1.1.0/24"]}
-    assert "Deleted site pair" in admin_client.get(f"/sites/{pair.gateway_a.site_id}/security/").text
+    assert gateway_spec(pair.gateway_a).get("internet", {}).get("mode") == left
+    assert "tcp:2222" in admin_client.get(f"/sites/{pair.gateway_a.site_id}/security/").text
 
 
 def test_a_headquarters_keeps_the_former_networks_of_branches_off_its_providers(hub):

@@ -7,6 +7,7 @@ from django.contrib.auth.models import User
 
 from apps.wan.declarations.links import ACTIONS, QUERIES
 from apps.wan.events import LINK_STATES
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.selectors import map_get, subflow_list
 from apps.wan.qos.engine.traffic_classes import CLASSES
@@ -72,7 +73,10 @@ def test_routing_gives_the_link_of_flows_that_cross_the_wan():
     [
         lambda: SitePair.objects.update(has_disjoint_paths=True),
         lambda: SitePair.objects.update(has_tcp_proxy=True),
-        lambda: SitePair.objects.update(traffic_classes=["voice"], class_avoids=["voice=dsl"]),
+        lambda: (
+            WanSettings.objects.update(traffic_classes=["voice"]),
+            SitePair.objects.update(class_avoids=["voice=dsl"]),
+        ),
         lambda: Device.objects.update(status="offline"),
         lambda: _say("pausing", "fiber"),
         lambda: _say("down", "dsl"),
@@ -98,7 +102,8 @@ def test_a_flow_that_may_be_spread_has_no_certain_link(protocol):
 
 
 def test_proxied_internet_traffic_has_no_certain_link():
-    SitePair.objects.update(internet_access="headquarters", remote_prefixes=["10.2.0.0/24", "0.0.0.0/0"])
+    WanSettings.objects.update(internet_access="headquarters")
+    SitePair.objects.update(remote_prefixes=["10.2.0.0/24", "0.0.0.0/0"])
     assert links_of({**FLOW, "dst": "192.0.2.77"}, FLOW) == [(None, "unknown"), ("dsl", "routing")]
 
 
@@ -144,7 +149,8 @@ def test_undo_leaves_a_later_drain_alone():
 def test_class_moves_and_returns():
     with pytest.raises(StateConflictError, match="backup is not enabled"):
         act("wan.move_class", traffic_class="backup", link="dsl")
-    SitePair.objects.update(traffic_classes=["backup"], class_avoids=["other=lte", "backup=dsl"])
+    WanSettings.objects.update(traffic_classes=["backup"])
+    SitePair.objects.update(class_avoids=["other=lte", "backup=dsl"])
     first = act("wan.move_class", traffic_class="backup", link="dsl")
     assert {each.name: each.avoids for each in spec().classes} == {
         "other": ("lte",),

@@ -85,7 +85,7 @@ def test_a_pair_without_targets_follows_the_portal_wide_setting(branch, settings
 
 
 def test_existing_pair_stays_unmanaged(pair: SitePair) -> None:
-    with pytest.raises(InvalidInputError, match="needs an Internet link"):
+    with pytest.raises(InvalidInputError, match="needs an Internet uplink"):
         specs_after(pair, internet_access="local")
     Link.objects.filter(name="fiber").update(tunnel_port=40_007)
     specs = specs_after(pair, internet_access="", remote_prefixes=["0.0.0.0/0"])

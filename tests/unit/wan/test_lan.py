@@ -10,6 +10,7 @@ from django.db.models import F
 from apps.wan.bonding.portal.host_specs import host_spec
 from apps.wan.diagnostics.agent.checks import firewall_checks, part
 from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.lan.portal.models import LanNetwork, LanReport, UsageHour
 from apps.wan.lan.portal.specs import site_prefixes
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, WanLink
@@ -99,7 +100,7 @@ def test_scripts_get_no_fallback_and_no_usage_records(admin):
     }
     body["links"] = [{"interface": "wan1", "over": "wan1", "capacity_bps": 10**7}]
     assert admin.post("/api/v1/wan/branches/", [body], content_type="application/json").status_code == 201
-    assert not SitePair.objects.get(name="old").internet_fallback
+    assert not SitePair.objects.get(name="old").branch.internet_fallback
     assert "lan" not in gateway_spec(device("old-gw"))
     add(admin, "networks", gateway="old-gw", name="lan", interface="lan0", address="10.13.1.1/24")
     assert list(pairs_of("old-gw")["old"].subnets.values()) == ["10.13.1.0/24", "169.254.192.2/32"]
@@ -391,7 +392,7 @@ def test_findings_about_the_site_raise_an_alarm_while_they_last(admin, check, ki
 
 @pytest.mark.parametrize("mode", ["local", "headquarters"])
 def test_a_udp_forward_at_the_headquarters_warns_of_local_break_out(admin, mode):
-    SitePair.objects.update(internet_access=mode)
+    WanSettings.objects.update(internet_access=mode)
     add(admin, "port-forwards", **CAMERA, via="headquarters", protocol="udp")
     devices_reconcile()
     Device.objects.update(status="online")

@@ -12,6 +12,7 @@ import pytest_asyncio
 from django.contrib.auth.models import User
 
 from apps.wan.events import PairSnapshot, WanSnapshot
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.pairs.portal.announcements import announce_pair, announce_removed, is_list_turn
 from apps.wan.pairs.portal.maps import map_set
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, WanLink
@@ -156,7 +157,7 @@ def _proxied() -> None:
 
 
 def _sorted() -> None:
-    SitePair.objects.update(traffic_classes=["voice"])
+    WanSettings.objects.update(traffic_classes=["voice"])
     announce_pair(SitePair.objects.get(name="branch-hq"))
     for name, tx_bps in (("gw-a", 80_000), ("gw-b", 90_000), ("gw-a", 0)):
         ingest_gateway_samples(device_id(name), class_columns(tx_bps))

@@ -49,8 +49,8 @@ def branch(admin: Client) -> dict[str, str]:
     return {"name": "lyon", "networks": "10.12.1.0/24, 10.12.2.0/24", **there, **rates}
 
 
-def test_the_first_site_is_the_headquarters(admin: Client) -> None:
-    assert "Add the headquarters" in admin.get(ADD).content.decode()
+def test_the_second_site_is_offered_as_a_branch(admin: Client) -> None:
+    assert "Internet lines" in admin.get(ADD).content.decode()
     _, code = add(admin, name="hq", title="Headquarters")
     join(code, lan0="10.20.0.1/24")
     page = admin.get(ADD).content.decode()
@@ -169,7 +169,7 @@ def test_a_code_to_join_with_is_never_taken_for_an_option_of_a_command() -> None
 def test_a_branch_is_no_headquarters_and_the_endpoints_follow_the_choice(admin, branch):
     join(add(admin, **branch)[1], wan0="192.0.2.2/24")
     join(
-        admin.post(f"{ADD}?headquarters", {"name": "dc"}).text.partition("/join/")[2].split()[0],
+        admin.post(f"{ADD}?standalone", {"name": "dc"}).text.partition("/join/")[2].split()[0],
         up="203.0.113.1/24",
     )
     form = admin.post(ADD, {"headquarters": "dc-gw", "name": "typed", "_refresh": ""}).context["form"]

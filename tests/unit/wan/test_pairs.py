@@ -315,10 +315,10 @@ def test_admin_s_form_saves_by_the_same_service(hq: Device) -> None:
 
 def test_admin_warns_before_an_option_is_enabled_that_a_kernel_lacks(hq: Device) -> None:
     client = session_client("admin", is_staff=True, is_superuser=True)
-    Device.objects.filter(name="b1-gw").update(capabilities={"kernel_support": {"htb": False}})
-    form = _form(traffic_classes="voice")
+    Device.objects.filter(name="b1-gw").update(capabilities={"kernel_support": {"packet_log": False}})
+    form = _form(has_disjoint_paths="on")
     page = client.post(f"{ADMIN}add/", form).text
-    assert "QoS cannot work on b1-gw: its kernel lacks HTB shaping." in page
+    assert "“disjoint paths” cannot work on b1-gw: its kernel lacks" in page
     assert '<input type="checkbox" name="accept_kernel_warnings">' in page
     assert "cannot work on hq-gw" not in page, "it has reported nothing"
     assert not SitePair.objects.exists()

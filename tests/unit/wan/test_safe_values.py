@@ -5,9 +5,11 @@ import pytest
 from apps.chains.formats.definition import definition_parse
 from apps.chains.seeds import catalogue_seed
 from apps.chains.services.chains import chain_create
+from apps.wan.gateway.portal.specs import described_pairs
 from apps.wan.lan.portal.models import LanReport
 from apps.wan.pairs.portal.headquarters import headquarters_add
 from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.services import pair_fields
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.config.upgrade.selectors import undecided_alarms
 from nfvportal.portal.config.upgrade.services import safe_values_apply
@@ -32,7 +34,7 @@ def chain_at(site):
 
 def upgraded(field):
     safe_values_apply()
-    return dict(SitePair.objects.values_list("name", field))
+    return {pair.name: pair_fields(pair)[field] for pair in described_pairs()}
 
 
 def test_tunnels_are_probed_less_often_unless_a_user_set_the_interval(admin):  # noqa: F811

@@ -13,6 +13,7 @@ from django.utils import timezone
 from apps.wan.formats.gateway_spec import parse_settings
 from apps.wan.formats.settings import check_standby_time
 from apps.wan.gateway.portal.specs import gateway_spec, gateway_specs
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.pairs.portal.models import LinkState, SitePair
 from apps.wan.pairs.portal.selectors import pair_data, pair_list, site_addresses
 from apps.wan.standby.agent.vrrp import _settings as keepalived_settings
@@ -176,7 +177,7 @@ def test_the_inventory_follows_the_election_also_after_an_upgrade(standby):
 )
 def test_connections_count_as_synchronised_only_if_both_gateways_say_so(standby, state, phrase):
     Device.objects.update(status="online")
-    SitePair.objects.update(internet_access="local")
+    WanSettings.objects.update(internet_access="local")
     tell("gw-a", True, sync="working", address="10.1.1.2")
     tell("gw-a2", False, sync=state, address="1.1.1.1 }")
     found = takeover_of(Standby.objects.get())

@@ -12,6 +12,7 @@ from django.utils import timezone
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.pairs.portal.models import (
     ClassRates,
     HostSubflows,
@@ -263,7 +264,7 @@ def test_a_gateway_tells_what_the_proxies_of_its_own_branches_carry(pair: SitePa
 
 
 def test_both_gateways_tell_what_their_classes_of_traffic_send(pair: SitePair) -> None:
-    SitePair.objects.update(traffic_classes=["voice"])
+    WanSettings.objects.update(traffic_classes=["voice"])
 
     def told() -> Any:
         snapshot = pair_snapshot(User.objects.create_user(f"viewer{time.time()}"), "wan_pair:branch-hq")

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 import pytest
 from django.db import connection
 
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.lan.portal.models import LanSettings
 from apps.wan.pairs.portal.models import LinkState, WanLink
 from apps.wan.tasks import reconcile
@@ -169,7 +170,7 @@ def test_a_measured_rate_shows_on_the_link_and_the_timeline(gateway, timeline, p
             (row["measured_down_bps"], row["measured_up_bps"]) for row in rows if row["name"] == "fiber"
         )
 
-    type(pair).objects.update(measures_rates=True)
+    WanSettings.objects.update(measures_rates=True)
     gateway.sample(link="fiber", up_bps=None, down_bps=5_000_000)
     gateway.run(120)
     assert shown() == (5_000_000, None)

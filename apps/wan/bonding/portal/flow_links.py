@@ -8,11 +8,11 @@ from typing import Any, Final, NamedTuple
 from django.db.models import QuerySet
 from django.utils import timezone
 
+from apps.wan.bonding.engine.flow_links import Bonding, link_choice
 from apps.wan.gateway.portal.specs import described_pairs
-from apps.wan.internet.portal.specs import needs_proxy
+from apps.wan.internet.portal.specs import enabled_classes, needs_proxy
 from apps.wan.pairs.portal.mapping import at_work
 from apps.wan.pairs.portal.models import SitePair, SubflowLink, VirtualSubnet, prefix_overlaps
-from apps.wan.qos.engine.traffic_classes import OTHER
 from apps.wan.shared.engine.addresses import is_within
 from apps.wan.shared.engine.site_prefixes import is_default_route
 from nfvportal.portal.inventory.models import DeviceStatus
@@ -90,13 +90,13 @@ def _containing(prefixes: Iterable[str], address: str) -> str:
 
 def _is_spread(pair: SitePair, index: int, ends: _Ends, protocol: int) -> bool:
     """Whether the gateway may choose a link for each such flow, or use several."""
-    if len(pair.links.all()) == 1 or protocol not in (IPPROTO_TCP, IPPROTO_UDP):
-        return False
-    if pair.spreads_flows and any(row.index == index and row.is_single_path for row in pair.subnets.all()):
-        return True
     sites = [prefix for prefix in pair.remote_prefixes if not is_default_route(prefix)]
     is_proxied = pair.has_tcp_proxy if _containing(sites, ends.remote) else needs_proxy(pair)
-    return protocol == IPPROTO_TCP and (is_proxied or pair.has_disjoint_paths)
+    link_count = sum(not row.is_spare for row in pair.links.all())
+    bonding = Bonding(link_count, pair.spreads_flows, is_proxied, pair.has_disjoint_paths)
+    is_single_path = any(row.index == index and row.is_single_path for row in pair.subnets.all())
+    name = {IPPROTO_TCP: "tcp", IPPROTO_UDP: "udp"}.get(protocol, "")
+    return bool(link_choice(bonding, name, is_single_path=is_single_path))
 
 
 def _only_link(pair: SitePair, index: int) -> str | None:
@@ -112,7 +112,6 @@ def _only_link(pair: SitePair, index: int) -> str | None:
     is_settled = states.get(link or "") == "up" and set(states.values()) <= {"up", "down"}
     is_online = at_work(pair.gateway_a).status == DeviceStatus.ONLINE
     # The class can depend on the DSCP, which a 5-tuple lacks.
-    classes = [*pair.traffic_classes, OTHER] if pair.traffic_classes else []
-    is_steered = any(link in pair.avoids_of(name) for name in classes)
+    is_steered = any(link in pair.avoids_of(each.name) for each in enabled_classes(pair.branch))
     is_steered |= bool(pair.reservations.all() or pair.class_limits)
     return link if is_settled and is_online and not is_steered else None

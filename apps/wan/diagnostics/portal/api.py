@@ -10,9 +10,10 @@ from rest_framework.response import Response
 from rest_framework.views import APIView
 
 from apps.wan.diagnostics.engine.diagnosis import CHECKS, STATUSES
-from apps.wan.diagnostics.portal.selectors import RUN_STATES, gateway_runs
+from apps.wan.diagnostics.portal.selectors import RUN_STATES, gateway_run, gateway_runs
 from apps.wan.diagnostics.portal.services import diagnosis_start
 from apps.wan.pairs.portal.selectors import pairs_of
+from apps.wan.shared.portal.gateway_panels import visible_gateway
 from nfvportal.portal.web.rest.strict import StrictSerializer, check_filters
 
 
@@ -69,5 +70,27 @@ class TroubleshootView(APIView):
         pair = get_object_or_404(pairs_of(request.user), pk=pk)
         asked = NewDiagnosisSerializer(data=request.data)
         asked.is_valid(raise_exception=True)
-        diagnosis_start(pair=pair, host=asked.validated_data["host"], user=request.user)
+        diagnosis_start(subject=pair, host=asked.validated_data["host"], user=request.user)
         return Response(self.get(request, pk).data, status=202, headers={"Location": request.path})
+
+
+class GatewayTroubleshootView(APIView):
+    """Troubleshooting checks of a gateway's own uplinks and LAN."""
+
+    by_site = ("get", "post")
+
+    @extend_schema(responses=GatewayRunSerializer)
+    def get(self, request: Request, name: str) -> Response:
+        """Return the state and results of the latest checks."""
+        check_filters(request, (), paged=False)
+        return Response(GatewayRunSerializer(gateway_run(visible_gateway(request, name))).data)
+
+    @extend_schema(request=NewDiagnosisSerializer, responses={202: GatewayRunSerializer})
+    def post(self, request: Request, name: str) -> Response:
+        """Start the checks. Poll this route until they are no longer running."""
+        check_filters(request, (), paged=False)
+        gateway = visible_gateway(request, name)
+        asked = NewDiagnosisSerializer(data=request.data)
+        asked.is_valid(raise_exception=True)
+        diagnosis_start(subject=gateway, host=asked.validated_data["host"], user=request.user)
+        return Response(self.get(request, name).data, status=202, headers={"Location": request.path})

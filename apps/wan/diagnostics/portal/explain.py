@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from django.urls import reverse
 
+from apps.wan.bonding.engine.flow_links import REASONS
 from apps.wan.internet.engine.policy import FALLBACK, HEADQUARTERS, LOCAL
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.qos.engine.traffic_classes import OTHER
@@ -12,6 +13,7 @@ from apps.wan.reservations.portal.models import Reservation
 from nfvportal.common.checks import list_of, object_of, text_of, whole_of
 from nfvportal.datapath.linux.nft_interpreter import OWN_TABLES
 from nfvportal.plugins import Explanation, Step
+from nfvportal.portal.overview.site_tabs import tab_url
 
 ROLE: Final = "wan.gateway"
 _MODES: Final = {
@@ -54,7 +56,8 @@ def _classification(known: Explanation, facts: Facts) -> Iterator[Step]:
             "classification", "class", name, f"Belongs to the traffic class {name}.", url=url, position=at
         )
     owner = f"class {name}" if name else "its reservation"
-    message = f"Waits in the queue of {owner} on link {link} (tc class {_name(queue, 'id')})."
+    line = f"link {link}" if queue.get("pair") else f"uplink {link}"
+    message = f"Waits in the queue of {owner} on {line} (tc class {_name(queue, 'id')})."
     subject = name or (reservation.name if reservation else "")
     yield Step("queueing", "queue", subject, message, url=url, position=len(known.trace.events))
 
@@ -63,7 +66,12 @@ def _steering(known: Explanation, facts: Facts) -> Iterator[Step]:
     trace, at = known.trace, known.position_of("route")
     if mode := _name(facts, "internet_mode"):
         yield Step("steering", "internet", mode, _MODES[mode], position=at - 0.25)
-    if "link" not in facts or trace.verdict != "forwarded":
+    if trace.verdict != "forwarded":
+        return
+    if "link" not in facts:
+        if uplink := _name(facts, "uplink"):
+            url = tab_url(known.device.site_id, "wan", "uplinks")
+            yield Step("steering", "uplink", uplink, f"Leaves by the uplink {uplink}.", url=url, position=at)
         return
     link = object_of("link", facts["link"])
     name, pair = _name(link, "name"), _name(link, "pair")
@@ -72,8 +80,8 @@ def _steering(known: Explanation, facts: Facts) -> Iterator[Step]:
         if link.get("is_break_out")
         else f"Crosses link {name} of site pair {pair}."
     )
-    if facts.get("is_spread"):
-        message += " Flow spreading may choose another of its links."
+    if reason := REASONS.get(_name(facts, "link_choice")):
+        message += f" {reason}"
     yield Step("steering", "link", name, message, url=_pair_url(known, pair), position=at)
     if copy := trace.last("copy"):
         message = f"A copy goes over a second link, to {copy.value}."

@@ -6,6 +6,7 @@ from typing import Any
 
 from django.db import models
 
+from apps.wan.formats.gateway_spec import SITE
 from nfvportal.portal.inventory.models import Device
 
 
@@ -22,9 +23,11 @@ class GatewayHealth(models.Model):
 
 
 class Diagnosis(models.Model):
-    """The latest run of all checks on one gateway of a site pair. ``settings`` are sent to the gateway."""
+    """The latest run of all checks on one gateway, for a site pair or for its own site. It gets ``settings``."""
 
-    pair = models.ForeignKey("wan.SitePair", on_delete=models.CASCADE, related_name="+", db_index=False)
+    pair = models.ForeignKey(
+        "wan.SitePair", null=True, on_delete=models.CASCADE, related_name="+", db_index=False
+    )
     device = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="+")
     settings = models.JSONField()
     requested_by = models.CharField(max_length=150)
@@ -37,12 +40,12 @@ class Diagnosis(models.Model):
         constraints = [models.UniqueConstraint(fields=["pair", "device"], name="diagnosis_once_per_gateway")]
 
     def __str__(self) -> str:
-        return f"diagnosis of {self.pair} on {self.device}"
+        return f"diagnosis on {self.device}"
 
 
 def pending_diagnoses(devices: Collection[Device]) -> Mapping[int, list[dict[str, Any]]]:
     """Return the ``diagnoses`` of the spec of each gateway that has any, by device ID. One query."""
     found = defaultdict(list)
     for row in Diagnosis.objects.filter(device__in=devices, finished_at=None).order_by("pk"):
-        found[row.device_id].append({"id": row.pk, "pair": row.pair_id, **row.settings})
+        found[row.device_id].append({"id": row.pk, "pair": row.pair_id or SITE, **row.settings})
     return found

@@ -54,27 +54,28 @@ class GatewayRun:
 
 def gateway_runs(pair: SitePair, user: AnyUser) -> list[GatewayRun]:
     """Return the runs on those active gateways of a pair that are at the user's sites."""
-    sites, runs = sites_of(user), []
-    for end in (pair.gateway_a, pair.gateway_b):
-        if sites is not None and end.site_id not in sites:
-            continue
-        gateway = at_work(end)
-        row = Diagnosis.objects.filter(pair=pair, device=gateway).first()
-        known = gateway, end == pair.gateway_a, _state(gateway, row)
-        if row is None:
-            runs.append(GatewayRun(*known))
-            continue
-        results = [
-            {**each, "label": CHECKS[each["check"]], "fix_parts": each["fix"].split("`")}
-            for each in row.results
-        ]
-        results.sort(key=lambda each: (STATUSES.index(each["status"]), list(CHECKS).index(each["check"])))
-        runs.append(
-            GatewayRun(
-                *known, row.settings["host"], row.requested_by, row.requested_at, row.finished_at, results
-            )
-        )
-    return runs
+    sites = sites_of(user)
+    return [
+        gateway_run(end, pair)
+        for end in (pair.gateway_a, pair.gateway_b)
+        if sites is None or end.site_id in sites
+    ]
+
+
+def gateway_run(end: Device, pair: SitePair | None = None) -> GatewayRun:
+    """Return the run on a gateway or on its active standby: for a pair, or for its own site."""
+    gateway = at_work(end)
+    row = Diagnosis.objects.filter(pair=pair, device=gateway).first()
+    known = gateway, pair is not None and end == pair.gateway_a, _state(gateway, row)
+    if row is None:
+        return GatewayRun(*known)
+    results = [
+        {**each, "label": CHECKS[each["check"]], "fix_parts": each["fix"].split("`")} for each in row.results
+    ]
+    results.sort(key=lambda each: (STATUSES.index(each["status"]), list(CHECKS).index(each["check"])))
+    return GatewayRun(
+        *known, row.settings["host"], row.requested_by, row.requested_at, row.finished_at, results
+    )
 
 
 def _state(gateway: Device, row: Diagnosis | None) -> str:

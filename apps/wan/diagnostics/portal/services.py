@@ -9,7 +9,7 @@ from django.utils import timezone
 
 from apps.wan.diagnostics.engine.diagnosis import CHECKS, MAX_RESULTS, STATUSES, address_of, parse_host
 from apps.wan.diagnostics.portal.models import Diagnosis, GatewayHealth
-from apps.wan.diagnostics.portal.selectors import gateway_runs
+from apps.wan.diagnostics.portal.selectors import gateway_run, gateway_runs
 from apps.wan.formats.pair_spec import MAX_LISTED
 from apps.wan.pairs.portal.models import SitePair, TunnelEnd, WanLink
 from apps.wan.pairs.portal.reports import listed_rows
@@ -23,6 +23,7 @@ from nfvportal.portal.demo.services import lab_links
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, text
 from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.models import Device
 
 _sentences = text(re.compile(".{0,2000}", re.DOTALL))
 RESULT: Final = Batch(
@@ -47,31 +48,34 @@ FINDINGS_NAMED: Final = 3
 UNAVAILABLE: Final = {"offline": "is offline", "unsupported": "needs an agent update"}
 
 
-def diagnosis_start(*, pair: SitePair, host: str, user: AnyUser) -> None:
-    """Run all checks on the pair's gateways at the user's sites. A gateway that cannot run them keeps its last results.
+def diagnosis_start(*, subject: SitePair | Device, host: str, user: AnyUser) -> None:
+    """Run all checks on a gateway, or on those of a pair that are at the user's sites.
+
+    A gateway that cannot run them keeps its last results.
 
     Raises:
         InvalidInputError: the host is invalid, or no gateway can run the checks.
     """
-    host, runs = parse_host("host", host), gateway_runs(pair, user)
+    host, pair = parse_host("host", host), subject if isinstance(subject, SitePair) else None
+    runs = gateway_runs(subject, user) if isinstance(subject, SitePair) else [gateway_run(subject)]
     ready = [run for run in runs if run.state not in UNAVAILABLE]
     if not ready:
         reasons = ", and ".join(f"{run.gateway.name} {UNAVAILABLE[run.state]}" for run in runs)
         raise InvalidInputError("", f"The checks cannot run: {reasons}")
     with transaction.atomic():
-        SitePair.objects.select_for_update(no_key=True).filter(pk=pair.pk).exists()
+        type(subject).objects.select_for_update(no_key=True).filter(pk=subject.pk).exists()
         for run in ready:
             Diagnosis.objects.filter(pair=pair, device=run.gateway).delete()
             Diagnosis.objects.create(
                 pair=pair,
                 device=run.gateway,
-                settings={"host": host, **_surroundings(pair, is_branch=run.is_branch)},
+                settings={"host": host, **(_surroundings(pair, is_branch=run.is_branch) if pair else {})},
                 requested_by=str(user),
                 requested_at=timezone.now(),
             )
         devices_mark([run.gateway.pk for run in ready])
         audit_record(
-            actor=user, action="wan.troubleshoot", subject=pair.name, before=None, after={"host": host}
+            actor=user, action="wan.troubleshoot", subject=subject.name, before=None, after={"host": host}
         )
 
 

@@ -6,19 +6,20 @@ from typing import Any
 
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404
+from django.urls import reverse
 from django.views.decorators.http import require_http_methods
 
 from apps.wan.diagnostics.portal.forms import BandwidthForm
-from apps.wan.diagnostics.portal.selectors import gateway_runs
+from apps.wan.diagnostics.portal.selectors import gateway_run, gateway_runs
 from apps.wan.diagnostics.portal.tool_selectors import TOOLS, outcome_of, runs_of
 from apps.wan.diagnostics.portal.tool_services import tool_start
 from apps.wan.formats.tools import MAX_CAPTURE_S
 from apps.wan.history.portal.models import ToolRun, ToolState
+from apps.wan.pairs.portal.mapping import end_at
 from apps.wan.pairs.portal.models import WanLink
 from apps.wan.pairs.portal.pair_choice import CONTROLS_SCRIPT, MAX_SUGGESTIONS, pair_in_focus
 from apps.wan.pairs.portal.pair_lines import rate_text
-from apps.wan.shared.portal.gateway_panels import gateway_focus, numbered_gateways
-from apps.wan.uplinks.portal.forms import end_at
+from apps.wan.shared.portal.gateway_panels import gateway_focus, gateways_at, numbered_gateways
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import SiteBlock
 from nfvportal.portal.accounts.access import Role, has_role, role_required, within_sites
@@ -33,10 +34,14 @@ BADGES = {ToolState.RUNNING: "running", ToolState.DONE: "up", ToolState.FAILED: 
 
 
 def checks(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
-    """Yield the latest troubleshooting checks on the gateways of the pair in focus, and their form."""
+    """Yield the latest troubleshooting checks of the pair in focus or else of the gateway, and their form."""
     if pair := pair_in_focus(request, site):
-        context = {"pair": pair, "runs": gateway_runs(pair, request.user)}
-        yield SiteBlock("wan/site/checks.html", context, [CONTROLS_SCRIPT])
+        runs, url = gateway_runs(pair, request.user), reverse("wan-troubleshoot-api", args=[pair.pk])
+    elif gateway := gateways_at(request, site).first():
+        runs, url = [gateway_run(gateway)], reverse("wan-gateway-checks", args=[gateway.name])
+    else:
+        return
+    yield SiteBlock("wan/site/checks.html", {"pair": pair, "runs": runs, "url": url}, [CONTROLS_SCRIPT])
 
 
 def gateway_tools(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
@@ -67,6 +72,7 @@ def _offered(request: HttpRequest, gateway: Device) -> dict[str, Any]:
     tunnels = Link.objects.filter(wan__pair__gateway_b=gateway, tunnel_port__isnull=False)
     uplinks = {end_at(row.link, gateway.pk).name for row in own if row.link.tunnel_port}
     uplinks.update(tunnels.filter(b__device=gateway).order_by().values_list("b__name", flat=True).distinct())
+    uplinks.update(gateway.uplinks.values_list("interface__name", flat=True))
     interfaces = set(gateway.interfaces.values_list("name", flat=True)[:MAX_SUGGESTIONS])
     interfaces.update(each.device for each in gateway.lan_networks.all())
     return {

@@ -9,6 +9,7 @@ from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.shared.agent.part import GatewayState, Part
 from nfvportal.agent.files import read_json, replace_json
 from nfvportal.agent.guard import Guard
+from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.agent.role import RoleContext
 from nfvportal.datapath.linux.nftables import NftTable, has_table
 
@@ -44,7 +45,7 @@ class FirewallPart(Part):
         if not is_described and has_table(TABLE):
             return
         known = read_json(self._record, [])
-        perimeter = find_perimeter(pairs, settings, known)
+        perimeter = find_perimeter(pairs, settings, known, ROUTES.servers)
         self._table.ensure(firewall_tables(pairs, settings, perimeter))
         if is_described:
             self._guard.ensure(firewall_tables(pairs, settings, perimeter, self._guard.table))

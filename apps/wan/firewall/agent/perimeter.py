@@ -19,10 +19,11 @@ class Perimeter:
     """The uplinks of a gateway. Unlike ``shared.uplinks.Uplinks``, they include those without a tunnel.
 
     Args:
-        tunnel_uplinks: those that carry or have carried a WireGuard tunnel.
+        tunnel_uplinks: those that the spec names, and those that carry or have carried a WireGuard tunnel.
         nearby: the prefixes of the uplinks.
         behind: networks of a headquarters that it reaches through an uplink, as a cloud VM does.
         lans: if there are any such, the networks on its other interfaces.
+        portal: address and TCP port of a portal that runs on this gateway, and is known by an uplink's address.
     """
 
     uplinks: frozenset[str]
@@ -30,16 +31,23 @@ class Perimeter:
     nearby: frozenset[str]
     behind: frozenset[str]
     lans: frozenset[str]
+    portal: frozenset[tuple[str, int]] = frozenset()
 
 
-def find_perimeter(pairs: Collection[PairSpec], settings: GatewaySettings, known: Iterable[str]) -> Perimeter:
+def find_perimeter(
+    pairs: Collection[PairSpec],
+    settings: GatewaySettings,
+    known: Iterable[str],
+    portal: Iterable[tuple[str, int]] = (),
+) -> Perimeter:
     """Return the perimeter. A ``known`` uplink needs no default route, and stays one until it carries a LAN."""
     firewall = settings.firewall
     inner = {link.interface for pair in pairs for link in pair.links} | settings.lan.devices(*ZONES)
     own = [prefix for network in settings.lan.networks for prefix in network.prefixes]
     others = [port for port in ports() if port.name not in inner]
     held = {port.name: held_networks(port.addresses) for port in others}
-    underlays = wireguard_underlays(pairs).union(firewall.former_uplinks) - inner
+    named = [each.name for each in settings.uplinks]
+    underlays = wireguard_underlays(pairs).union(firewall.former_uplinks, named) - inner
     routed = with_default_route(port for port in others if not port.is_tunnel)
     candidates = underlays.union(routed, known) - inner
 
@@ -64,6 +72,7 @@ def find_perimeter(pairs: Collection[PairSpec], settings: GatewaySettings, known
         frozenset(outer),
         frozenset(behind),
         frozenset(lans),
+        frozenset(each for each in portal if each[0] in outer.values()),
     )
 
 

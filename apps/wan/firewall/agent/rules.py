@@ -11,6 +11,7 @@ from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.qos.engine.traffic_classes import Match
 from apps.wan.shared.agent.nft import interface_set, matches_of, prefix_set, rejection
+from apps.wan.shared.engine.addresses import version_of
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, named_set
 from nfvportal.datapath.linux.numbers import FIREWALL_FORWARD, FIREWALL_INPUT, FIREWALL_OUTPUT, PROXY_MARK
 
@@ -106,6 +107,11 @@ class _Table:
         accepted = (
             *_LINK_PROTOCOLS[self._version],
             "udp dport @tunnel_ports",
+            *(
+                f"{self._ip} daddr {address} tcp dport {port}"
+                for address, port in sorted(self._perimeter.portal)
+                if version_of(address) == self._version
+            ),
             *self._exceptions("dport"),
             *self._exceptions("saddr"),
             "ct status dnat",

@@ -1,11 +1,12 @@
 """The part of a gateway's spec that configures its firewall."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from apps.wan.formats.firewall_spec import FirewallSpec
 from apps.wan.formats.pair_spec import MAX_ROUTED
-from apps.wan.internet.engine.policy import MODES, PRIVATE, parse_inbound
+from apps.wan.internet.engine.policy import PRIVATE, parse_inbound
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.internet.portal.specs import is_internet_link
 from apps.wan.lan.portal.models import KeptFirewall, LanSettings
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, prefix_overlaps
@@ -14,27 +15,10 @@ from apps.wan.routing.portal.specs import RoutingSpecs
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 
 
-def is_managed(pairs: Iterable[SitePair]) -> bool:
-    """Whether a branch with these pairs has managed Internet access, which also filters the gateway's own ports."""
-    return any(pair.internet_access in MODES for pair in pairs)
-
-
-def pair_exceptions(pairs: Collection[SitePair]) -> list[str]:
-    """Return the inbound exceptions that a branch has from its site pairs: the managed ones, if there are any."""
-    managed = [pair for pair in pairs if pair.internet_access in MODES]
-    found = [each for pair in managed or pairs for each in pair.internet_inbound]
-    found += ["tcp:22" for pair in managed if pair.internet_allows_ssh]
-    return list(dict.fromkeys(found))
-
-
-def inherited_firewall(
-    gateway_id: int, pairs: Collection[SitePair], kept: KeptFirewall | None
-) -> tuple[list[str], bool]:
-    """Return a gateway's exceptions from its pairs, or from its last ones, and whether its own ports are closed."""
-    if kept and not pairs:
-        return kept.inbound, kept.closes_ports
-    own = [pair for pair in pairs if pair.gateway_a_id == gateway_id]
-    return pair_exceptions(own), is_managed(own)
+def exceptions_of(settings: WanSettings) -> list[str]:
+    """Return the inbound exceptions of a gateway's Internet access."""
+    ssh = ["tcp:22"] if settings.is_managed and settings.internet_allows_ssh else []
+    return list(dict.fromkeys([*settings.internet_inbound, *ssh]))
 
 
 def _still_lost(networks: Collection[str], served: Iterable[SitePair], inbound: Iterable[str]) -> list[str]:
@@ -51,8 +35,13 @@ class FirewallSpecs:
         pairs_at: gateway -> all its site pairs, as rows of ``described_pairs``.
     """
 
-    def __init__(self, pairs_at: Mapping[int, Sequence[SitePair]], routing: RoutingSpecs) -> None:
-        self._pairs_at, self._routing = pairs_at, routing
+    def __init__(
+        self,
+        pairs_at: Mapping[int, Sequence[SitePair]],
+        routing: RoutingSpecs,
+        settings_of: Callable[[int], WanSettings],
+    ) -> None:
+        self._pairs_at, self._routing, self._settings_of = pairs_at, routing, settings_of
         self._kept = {row.gateway_id: row for row in KeptFirewall.objects.filter(gateway__in=pairs_at)}
         settings = LanSettings.objects.filter(gateway__in=pairs_at)
         self._exceptions = dict(settings.values_list("gateway", "inbound_exceptions"))
@@ -64,8 +53,8 @@ class FirewallSpecs:
     def spec(self, gateway_id: int) -> FirewallSpec:
         """Return the firewall of a gateway."""
         pairs, kept = self._pairs_at[gateway_id], self._kept.get(gateway_id)
-        inherited, closes_ports = inherited_firewall(gateway_id, pairs, kept)
-        inbound = [*self._exceptions.get(gateway_id, ()), *inherited]
+        settings = self._settings_of(gateway_id)
+        inbound = [*self._exceptions.get(gateway_id, ()), *exceptions_of(settings)]
         served = [pair for pair in pairs if pair.gateway_b_id == gateway_id]
         remote = {
             prefix for pair in served for prefix in pair.remote_prefixes if not is_default_route(prefix)
@@ -76,7 +65,7 @@ class FirewallSpecs:
         lost = _still_lost(kept.former_networks, served, inbound) if kept else []
         return FirewallSpec(
             inbound=parse_inbound("inbound_exceptions", inbound, MAX_ROUTED),
-            closes_ports=closes_ports,
+            closes_ports=settings.is_managed,
             former_uplinks=tuple(kept.uplinks if kept else ()),
             former_subnets=tuple(former.subnets if former else ()),
             served_prefixes=tuple(sorted(remote)),
@@ -92,7 +81,7 @@ class FirewallSpecs:
     def _needs_private(self, gateway_id: int) -> bool:
         """Whether a branch must list private prefixes. Managed Internet access rejects all of them anyway."""
         own = [pair for pair in self._pairs_at[gateway_id] if pair.gateway_a_id == gateway_id]
-        return not is_managed(own) and any(
+        return not self._settings_of(gateway_id).is_managed and any(
             is_internet_link(row.link) for pair in own for row in pair.links.all()
         )
 

@@ -3,14 +3,12 @@
 from collections.abc import Iterator
 from typing import Final
 
-from django.db.models import Q
 from django.http import HttpRequest
 
-from apps.wan.firewall.portal.specs import inherited_firewall
+from apps.wan.firewall.portal.specs import exceptions_of
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.history.portal.models import LanHost
-from apps.wan.lan.portal.models import KeptFirewall
-from apps.wan.pairs.portal.models import SitePair
+from apps.wan.internet.portal.models import wan_settings_of
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels, status_row
 from apps.wan.zones.engine.rules import ZoneRule, rules_of
 from apps.wan.zones.portal.selectors import age_text, rule_hits
@@ -95,10 +93,8 @@ def _remark(own: GatewayPanels, rule: ZoneRule, sites: set[str]) -> str:
 
 def _inbound(own: GatewayPanels) -> SitePanel:
     gateway, settings = own.gateway, own.status.settings
-    pairs = list(SitePair.objects.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway)))
-    kept = None if pairs else KeptFirewall.objects.filter(gateway=gateway).first()
-    inherited, closes_ports = inherited_firewall(gateway.pk, pairs, kept)
-    origins = dict.fromkeys(inherited, "Site pair" if pairs else "Deleted site pair")
+    wan = wan_settings_of(gateway)
+    origins = dict.fromkeys(exceptions_of(wan), "Internet access")
     origins |= dict.fromkeys(settings.inbound_exceptions, "Gateway")
     rows = []
     for exception, origin in origins.items():
@@ -106,12 +102,14 @@ def _inbound(own: GatewayPanels) -> SitePanel:
             "This source, to the gateway and its site" if "/" in exception else "Any source, to the gateway"
         )
         rows.append([Cell(exception), Cell(accepts), Cell(origin)])
-    is_headquarters = any(pair.gateway_b_id == gateway.pk for pair in pairs)
+    is_headquarters = gateway.pairs_b.exists()
     remote = "Remote prefixes behind its uplink also reach the branches. " if is_headquarters else ""
-    ports = "are closed to providers too" if closes_ports else "are not filtered"
+    ports = "are closed to providers too" if wan.is_managed else "are not filtered"
     doubt = own.status.unconfirmed.message if own.status.unconfirmed else own.status.error
-    if not (pairs or kept or own.status.networks or settings.pk):
-        doubt = "The firewall starts with the gateway's first site pair or network."
+    if not (
+        is_headquarters or wan.pk or hasattr(gateway, "kept_firewall") or own.status.networks or settings.pk
+    ):
+        doubt = "The firewall starts with the gateway's first uplink or network."
     return SitePanel(
         "Inbound firewall",
         ("Exception", "Accepts", "Set by"),

@@ -64,8 +64,8 @@ class ForwardsPart(Part):
         state, uplinks = self.state, self.state.uplinks
         nearby = [each for networks in uplinks.networks.values() for each in networks]
         pairs = [pair for pair in state.specs_of(state.asked) if pair.side == "a"] if forwards else []
-        # A branch's firewall closes its ports to providers. At a headquarters, a forward would hide a public service.
-        is_open = bool(forwards) and not any(pair.internet for pair in pairs)
+        # Managed Internet access closes the gateway's ports. Otherwise a forward would hide a public service.
+        is_open = bool(forwards) and state.policy is None
         used = (
             {port for own, port in listeners("tcp") if own in ("0.0.0.0", "::") or containing(own, nearby)}
             if is_open

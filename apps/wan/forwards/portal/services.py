@@ -7,10 +7,10 @@ from typing import Final, Literal, NamedTuple
 from django.db.models import Q
 
 from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_FORWARDS, PROTOCOLS, PROVIDERS
-from apps.wan.internet.engine.policy import MODES, parse_inbound
-from apps.wan.internet.portal.specs import is_internet_link
+from apps.wan.internet.engine.policy import parse_inbound
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.lan.portal.models import LanSettings, PortForward
-from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.models import CARRIES_INTERNET, SitePair
 from apps.wan.qos.engine.traffic_classes import ranges_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.services import ports_text
@@ -47,19 +47,19 @@ def forwards_check(gateway: Device, changed: PortForward | None = None) -> None:
 def _owners(forward: PortForward) -> list[Device]:
     """Return the gateways on whose uplinks a forward is."""
     gateway = forward.gateway
-    pairs = list(gateway.pairs_a.select_related("gateway_b").prefetch_related("links__link"))
-    if pairs and not any(pair.internet_access in MODES for pair in pairs):
+    pairs = list(gateway.pairs_a.select_related("gateway_b", "settings"))
+    if pairs and not any(pair.branch.is_managed for pair in pairs):
         raise InvalidInputError(
             "via",
             "needs managed Internet access at this site, which returns the replies; set it on the WAN tab",
         )
     if forward.via == PROVIDERS:
-        if pairs and not any(is_internet_link(row.link) for pair in pairs for row in pair.links.all()):
-            raise InvalidInputError("via", "this site has no Internet link; select the headquarters")
+        if pairs and not gateway.uplinks.exists():
+            raise InvalidInputError("via", "this site has no Internet uplink; select the headquarters")
         return [gateway]
     if not pairs:
         raise InvalidInputError("via", "this site has no headquarters; select its providers")
-    return [pair.gateway_b for pair in pairs if pair.internet_access in MODES]
+    return [pair.gateway_b for pair in pairs if pair.branch.is_managed]
 
 
 def _ports_check(forward: PortForward, owner: Device) -> None:
@@ -88,10 +88,11 @@ def _uses(owner: Device) -> Iterator[_Use]:
         yield from (_Use("tcp", SSH, "SSH"), _Use("udp", TUNNEL_PORTS, "tunnels"))
         yield from (_Use("udp", range(port, port + 1), "probes") for port in probe_ports)
     pairs = list(owner.pairs_a.prefetch_related("links__link"))
-    if any(pair.internet_allows_ssh for pair in pairs):
+    settings = WanSettings.objects.filter(gateway=owner).first() or WanSettings()
+    if settings.internet_allows_ssh:
         yield _Use("tcp", SSH, "SSH; disable SSH from providers, or select another port")
     own = LanSettings.objects.filter(gateway=owner).values_list("inbound_exceptions", flat=True)
-    for exceptions in (*own, *(pair.internet_inbound for pair in pairs)):
+    for exceptions in (*own, settings.internet_inbound):
         inbound = parse_inbound("inbound_exceptions", exceptions)
         for protocol in _BOTH:
             yield from (
@@ -101,7 +102,7 @@ def _uses(owner: Device) -> Iterator[_Use]:
     for pair in pairs:
         ports = (row.link.tunnel_port for row in pair.links.all() if row.link.is_trusted)
         yield from (_Use("udp", range(port, port + 1), "a tunnel") for port in ports if port)
-    branches = SitePair.objects.filter(gateway_b=owner, internet_access__in=MODES).values("gateway_a")
+    branches = SitePair.objects.filter(CARRIES_INTERNET, gateway_b=owner).values("gateway_a")
     rows = PortForward.objects.filter(
         Q(gateway=owner, via=PROVIDERS) | Q(gateway__in=branches, via=HEADQUARTERS)
     )

@@ -18,9 +18,9 @@ from apps.wan.bonding.agent.subflows.part import SubflowsPart
 from apps.wan.diagnostics.agent.checks.part import DiagnosticsPart
 from apps.wan.diagnostics.agent.tools.runner import Tools
 from apps.wan.firewall.agent.part import FirewallPart
-from apps.wan.formats.gateway_spec import GatewaySettings, parse_gateway_spec, parse_settings
+from apps.wan.formats.gateway_spec import SITE, GatewaySettings, parse_gateway_spec, parse_settings
 from apps.wan.formats.lan_spec import LanSpec
-from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, PairSpec
+from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.forwards.agent.part import ForwardsPart
 from apps.wan.gateway.agent.forwarding.part import ForwardingPart
 from apps.wan.history.agent.reporter import Reporter
@@ -38,6 +38,7 @@ from apps.wan.reservations.agent.part import ReservationReportsPart, Reservation
 from apps.wan.routing.agent.part import BgpPart
 from apps.wan.shared.agent.part import GatewayState, Part
 from apps.wan.standby.agent.part import ConnectionSyncPart, StandbyPart
+from apps.wan.uplinks.agent.part import UplinksPart
 from apps.wan.zones.agent.part import ZonesPart
 from nfvportal.agent.ports import RoutedPort, ports_of
 from nfvportal.agent.role import RoleContext, end_task
@@ -53,8 +54,6 @@ RECONCILE_EVERY_S, SILENT_EVERY_S = 5.0, 1.0
 SWITCH_INTERVAL_S = 0.0005
 MAX_PROBLEMS_NAMED = 5
 MAX_ERROR_LENGTH = 400
-# Stands for the gateway's own site among the numbers of site pairs.
-SITE = MAX_PAIR_NUMBER + 1
 
 
 class Gateway:
@@ -84,6 +83,7 @@ class Gateway:
             self._zones,
             FirewallPart(context, state),
             NetworksPart(context, state),
+            UplinksPart(context, state),
             TunnelsPart(context, state),
             LanRoutesPart(context, state),
             links,
@@ -132,7 +132,7 @@ class Gateway:
                 _prepare_process()
                 self._keeper = asyncio.create_task(self._keep(), name="wan-routes")
             state.described, state.settings = described, settings
-            self._context.configure(state.specs_of(state.described), counts_usage=settings.lan.counts_usage)
+            self._context.configure(state.specs_of(state.described), settings)
             await self._reconcile(is_new=True)
         await self._ports.route(routed)
         for part in self._parts:
@@ -257,6 +257,7 @@ class Gateway:
 def _routed_ports(pairs: Iterable[PairSpec], settings: GatewaySettings) -> set[RoutedPort]:
     links = (link for pair in pairs for link in pair.links)
     ports = {RoutedPort(link.tunnel.underlay if link.tunnel else link.interface) for link in links}
+    ports.update(RoutedPort(each.name) for each in settings.uplinks)
     for network in settings.lan.networks:
         ports |= {RoutedPort(network.interface), RoutedPort(network.device, network.name)}
     return ports
@@ -275,7 +276,7 @@ async def _failures_of(part: Part) -> dict[int, InvalidInputError]:
         )
     else:
         return {}
-    return {pair.number: failure for pair in part.users()} or ({SITE: failure} if part.is_site_wide else {})
+    return {pair.number: failure for pair in part.users()} or ({SITE: failure} if part.serves_site() else {})
 
 
 def _texts(errors: Mapping[int, InvalidInputError]) -> dict[int, str]:

@@ -4,12 +4,21 @@ from functools import partial
 from typing import Final
 
 from django.http import Http404, HttpRequest, HttpResponse
-from django.shortcuts import get_object_or_404
+from django.shortcuts import get_object_or_404, redirect
 
-from apps.wan.lan.portal.forms import GatewayPolicyForm, HeadquartersForm
+from apps.wan.gateway.portal.office_forms import OfficeForm
+from apps.wan.lan.portal.forms import GatewayPolicyForm
 from apps.wan.lan.portal.selectors import LanStatus
+from apps.wan.pairs.portal.forms import (
+    BackupForm,
+    ConnectForm,
+    HeadquartersForm,
+    MissingTunnelsForm,
+    PrivateLineForm,
+)
 from apps.wan.pairs.portal.models import WanLink
-from apps.wan.uplinks.portal.forms import PROVIDER_FIELDS, BackupForm, UplinkAddForm, UplinkForm
+from apps.wan.uplinks.portal.forms import UplinkAddForm
+from apps.wan.uplinks.portal.models import PROVIDER_FIELDS
 from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.config.changes.pages import change_page, object_page
 from nfvportal.portal.inventory.models import Device
@@ -77,12 +86,19 @@ def zone_policy(request: HttpRequest, name: str, pk: int | None = None) -> HttpR
 
 @role_required(Role.ADMIN)
 def headquarters(request: HttpRequest, name: str, pk: int) -> HttpResponse:
-    """Change a branch's Internet access, and the rank and prefixes of one of its headquarters."""
+    """Change a branch's connection to one of its headquarters, or remove it."""
     pair = get_object_or_404(_gateway(name).pairs_a, pk=pk)
     names = ["internet_access", "internet_fallback", "remote_prefixes"] + ["headquarters_rank"] * bool(
         pair.headquarters_rank
     )
-    return object_page(request, "wan.site_pairs", pk, only=names, form_class=HeadquartersForm)
+    return object_page(
+        request,
+        "wan.site_pairs",
+        pk,
+        only=names,
+        form_class=HeadquartersForm,
+        back=_tab(pair.gateway_a, "wan"),
+    )
 
 
 @role_required(Role.ADMIN)
@@ -93,12 +109,52 @@ def backup_add(request: HttpRequest, name: str) -> HttpResponse:
 
 
 @role_required(Role.ADMIN)
+def set_up(request: HttpRequest, name: str) -> HttpResponse:
+    """Give a gateway its lines and its LAN."""
+    gateway = _gateway(name)
+    if gateway.uplinks.exists() or gateway.pairs_a.exists() or gateway.pairs_b.exists():
+        return redirect(_tab(gateway, "wan"))
+    return change_page(request, partial(OfficeForm, gateway=gateway), _tab(gateway, "summary"))
+
+
+@role_required(Role.ADMIN)
+def wan_settings(request: HttpRequest, name: str) -> HttpResponse:
+    """Change a gateway's Internet access or its QoS."""
+    return object_page(
+        request, "wan.wan_settings", preset={"gateway": name}, back=_tab(_gateway(name), "wan")
+    )
+
+
+@role_required(Role.ADMIN)
 def uplink(request: HttpRequest, name: str, pk: int | None = None) -> HttpResponse:
-    """Add, change or remove an uplink of a branch."""
-    gateway = _gateway(name, is_branch=True)
+    """Add, change or remove an uplink."""
+    gateway = _gateway(name)
     if pk is None:
         return change_page(request, partial(UplinkAddForm, gateway=gateway), _tab(gateway, "wan"))
-    get_object_or_404(WanLink, link=pk, pair__gateway_a=gateway)
+    get_object_or_404(gateway.uplinks, pk=pk)
+    return object_page(request, "wan.uplinks", pk, back=_tab(gateway, "wan"))
+
+
+@role_required(Role.ADMIN)
+def private_line(request: HttpRequest, name: str, pk: int) -> HttpResponse:
+    """Change or remove a link of a branch that has no uplink below it."""
+    gateway = _gateway(name, is_branch=True)
+    get_object_or_404(WanLink, link=pk, pair__gateway_a=gateway, uplink=None)
     return object_page(
-        request, "links", pk, only=PROVIDER_FIELDS, form_class=UplinkForm, back=_tab(gateway, "wan")
+        request, "links", pk, only=PROVIDER_FIELDS, form_class=PrivateLineForm, back=_tab(gateway, "wan")
     )
+
+
+@role_required(Role.ADMIN)
+def connect(request: HttpRequest, name: str, *, is_headquarters: bool) -> HttpResponse:
+    """Connect a site to a headquarters, or a branch to it."""
+    gateway = _gateway(name)
+    form = partial(ConnectForm, gateway=gateway, is_headquarters=is_headquarters)
+    return change_page(request, form, _tab(gateway, "wan"))
+
+
+@role_required(Role.ADMIN)
+def tunnels_add(request: HttpRequest, name: str) -> HttpResponse:
+    """Give the branches of a headquarters a tunnel to each of its lines."""
+    gateway = _gateway(name)
+    return change_page(request, partial(MissingTunnelsForm, gateway=gateway), _tab(gateway, "wan"))

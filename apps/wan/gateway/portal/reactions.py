@@ -4,21 +4,22 @@ from collections.abc import Collection, Mapping, Sequence
 from copy import copy
 from typing import Final
 
-from django.db.models import Prefetch
+from django.db.models import Prefetch, Q
 from django.utils import timezone
 
 from apps.wan.diagnostics.portal import services as diagnoses
 from apps.wan.gateway.portal.specs import described_pairs
-from apps.wan.internet.portal import services as internet
 from apps.wan.lan.portal import reports as lan_reports
 from apps.wan.pairs.engine.pair_verdict import WORKING
 from apps.wan.pairs.portal import alarms, drills, failovers, maps, peer_losses, tunnels
-from apps.wan.pairs.portal.announcements import announce_agents
+from apps.wan.pairs.portal.announcements import announce_agents, announce_pairs
 from apps.wan.pairs.portal.lost_headquarters import lost_headquarters, lost_origin
 from apps.wan.pairs.portal.models import LinkState, SitePair, WanLink
 from apps.wan.routing.portal import bgp_sessions
 from apps.wan.shared.portal.ownership import gateway_ids
 from apps.wan.standby.portal import services as standbys
+from apps.wan.uplinks.portal.alarms import uplink_alarms_compare
+from apps.wan.uplinks.portal.reports import health_record
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device
@@ -40,7 +41,7 @@ def gateway_events_record(events: Sequence[Event]) -> None:
         event.device_id = gateway_of[event.device_id or 0]
     if states:
         lan_reports.lan_states_record(states)
-        changed |= internet.providers_record(states)
+        changed |= _uplinks_record(states)
         # The headquarters in use decides how severe the loss of another is.
         choosing = {event.device_id for event in states if event.data.get("headquarters")}
         changed.update(
@@ -58,6 +59,16 @@ def gateway_events_record(events: Sequence[Event]) -> None:
         drills.drills_advance()
     for event in states:
         bgp_sessions.sessions_record(event=event)
+
+
+def _uplinks_record(states: Sequence[Event]) -> set[int]:
+    """Store the health of uplinks and raise their alarms; return the site pairs of the gateways with a change."""
+    if not (gateways := health_record(states)):
+        return set()
+    uplink_alarms_compare(gateways)
+    announce_pairs(SitePair.objects.filter(gateway_a__in=gateways).only("pk"))
+    pairs = SitePair.objects.filter(Q(gateway_a__in=gateways) | Q(gateway_b__in=gateways))
+    return set(pairs.order_by().values_list("pk", flat=True))
 
 
 def agents_announce(events: Sequence[Event]) -> None:
@@ -78,11 +89,16 @@ def pairs_compare(
     rows = (
         described_pairs()
         .select_related(None)
+        .select_related("settings")
         .prefetch_related(Prefetch("gateway_a", devices), Prefetch("gateway_b", devices), "links__states")
     )
     for at in range(0, len(ids), PAIRS_AT_ONCE):
         read_at = timezone.now()
-        pairs = list(rows.prefetch_related("links__latest").filter(pk__in=ids[at : at + PAIRS_AT_ONCE]))
+        pairs = list(
+            rows.prefetch_related("links__latest", "links__uplink").filter(
+                pk__in=ids[at : at + PAIRS_AT_ONCE]
+            )
+        )
         maps.maps_compare(pairs, reasons, reason=reason)
         alarms.alarms_compare(pairs, read_at=read_at, checks_settings=checks_settings)
 

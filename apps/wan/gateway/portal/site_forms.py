@@ -1,46 +1,50 @@
-"""What adds sites: the headquarters with its name alone, a branch with its networks and links, many as a table."""
+"""What adds sites: one by itself, a branch with its networks and links, or many as a table."""
 
 import re
 from collections.abc import Mapping, Sequence
-from ipaddress import ip_interface, ip_network
 from typing import Any
 
 from django import forms
 from django.db import transaction
 
 from apps.wan.bonding.portal.selectors import BONDING_FIELDS
+from apps.wan.gateway.portal.office_forms import MBPS, OFFICE_STEPS, office_arguments, office_fields
+from apps.wan.gateway.portal.offices import office_set_up
 from apps.wan.internet.engine.policy import HEADQUARTERS, OFF
+from apps.wan.internet.portal.models import GATEWAY_SETTINGS, WanSettings
 from apps.wan.pairs.portal.branch_table import BranchSerializer as BranchSerializer
 from apps.wan.pairs.portal.branch_table import branch_arguments, branch_rows
 from apps.wan.pairs.portal.branches import Uplink, branch_add, branches_add, input_of, site_add
+from apps.wan.pairs.portal.lines import endpoints_of
 from apps.wan.pairs.portal.models import SitePair
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.notations import list_items, with_prefix_length
 from nfvportal.common.inputs.values import format_rate, parse_rate
+from nfvportal.portal.audit.journal import journal
 from nfvportal.portal.inventory.models import Device, Interface
 from nfvportal.portal.inventory.services import Actor
 from nfvportal.portal.web.pages.fields import RateField, TableForm
 from nfvportal.portal.web.pages.form_layout import PageForm, Step
 
-MBPS = 10**6
 BRANCHES_TRIED = 20
 BRANCHES_SHOWN = 100
 _ALL = slice(None)
-_PRIVATE = [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")]
+
 # A comma separates uplinks, unless it is the decimal mark of a rate.
 _BETWEEN_UPLINKS = re.compile(r"[;\n]|,(?![0-9])|,(?=[^\s,]+\s+[0-9])")
 
 Added = tuple[Device, str, str]  # the gateway, the address of the page to watch, the code to join with
 
 
-class FirstSiteForm(PageForm):
-    """A site without links yet."""
+class SiteForm(PageForm):
+    """What the forms that add a site share.
 
-    heading, manual, submit = "Add a headquarters", "wan/guide.md", "Add site"
+    Args:
+        gateways: those that a branch can have as its headquarters.
+    """
+
+    manual, submit = "wan/guide.md", "Add site"
     intro = "This form creates the site and its gateway, and shows the gateway's enrolment command."
-    steps: Sequence[Step] = (
-        Step("Site", ["name", "title"], "You can add branches once its gateway has enrolled."),
-    )
 
     name = forms.CharField(
         max_length=60, help_text="Short and lowercase, e.g. lyon. Its gateway is named lyon-gw."
@@ -50,12 +54,6 @@ class FirstSiteForm(PageForm):
     def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
         super().__init__(data)
         self.gateways = gateways
-        self.heading = self.heading if gateways else "Add the headquarters"
-        if not gateways and (waiting := Device.objects.filter(roles__contains=["wan.gateway"]).first()):
-            self.notices = [
-                f"{waiting} exists, but has no address yet. To add its branches, enrol it, "
-                "or add its uplink with an address under Settings > Interfaces."
-            ]
 
     def save(self, actor: Actor) -> Added | None:
         """Add the site; ``None`` when a field breaks a limit, which the form then says."""
@@ -68,10 +66,7 @@ class FirstSiteForm(PageForm):
 
     def add(self, actor: Actor) -> Added:
         """Add the site, or raise what is wrong."""
-        gateway, code = site_add(
-            name=self.cleaned_data["name"], title=self.cleaned_data["title"], actor=actor
-        )
-        return gateway, gateway.get_absolute_url(), code
+        raise NotImplementedError
 
     def _field_of(self, path: str) -> str | None:
         name = input_of(path)
@@ -79,14 +74,36 @@ class FirstSiteForm(PageForm):
         return name if name in self.fields else None
 
 
-def _is_private(end: Interface) -> bool:
-    return all(any(ip_interface(each).ip in network for network in _PRIVATE) for each in end.addresses)
+class OfficeSiteForm(SiteForm):
+    """A site by itself. Without lines, its gateway is set up after its enrolment."""
+
+    heading = "Add a site"
+    steps = (
+        Step(
+            "Site",
+            ["name", "title"],
+            "If you do not know the gateway's ports, fill in only these. It reports its ports when it enrols.",
+        ),
+        *OFFICE_STEPS,
+    )
+
+    def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
+        super().__init__(gateways, data)
+        self.fields |= office_fields()
+
+    def add(self, actor: Actor) -> Added:
+        """Add the site, or raise what is wrong."""
+        fields = self.cleaned_data
+        with journal(actor):
+            gateway, code = site_add(name=fields["name"], title=fields["title"], actor=actor)
+            office_set_up(gateway=gateway, **office_arguments(fields), actor=actor)
+        return gateway, gateway.site.get_absolute_url(), code
 
 
-class BranchForm(FirstSiteForm):
+class BranchForm(SiteForm):
     """A branch: for each interface of the headquarters' gateway, whether a link leads there."""
 
-    heading, page_links = "Add a branch", [("Add a headquarters", "?headquarters")]
+    heading, page_links = "Add a branch", [("Add a site without a headquarters", "?standalone")]
 
     headquarters = forms.ChoiceField(
         label="Headquarters gateway", widget=forms.Select({"data-refreshes": ""})
@@ -119,25 +136,28 @@ class BranchForm(FirstSiteForm):
         help_text="Branch interface and bandwidth of each, in Mbit/s or with a unit, e.g. eth1 1G, wwan0 20.",
     )
     internet_end = forms.ChoiceField(
-        label="Tunnel endpoint", required=False, help_text="The headquarters interface with a public address."
+        label="Tunnel endpoint",
+        required=False,
+        help_text="The headquarters interface with a public address. Its other uplinks get spare tunnels.",
     )
     internet_access = forms.ChoiceField(
         label="Internet access",
         required=False,
         choices=[("", "Local break-out"), (HEADQUARTERS, "Through the headquarters"), (OFF, "Off")],
     )
-    internet_fallback = SitePair._meta.get_field("internet_fallback").formfield()
+    internet_fallback = WanSettings._meta.get_field("internet_fallback").formfield()
 
     def __init__(self, gateways: Sequence[Device], data: Mapping[str, Any] | None) -> None:
         super().__init__(gateways, data)
         for name in BONDING_FIELDS:
-            self.fields[name] = SitePair._meta.get_field(name).formfield()  # type: ignore[union-attr,assignment]
+            model = WanSettings if name in GATEWAY_SETTINGS else SitePair
+            self.fields[name] = model._meta.get_field(name).formfield()  # type: ignore[union-attr,assignment]
         by_name = {gateway.name: gateway for gateway in gateways}
         self.fields["headquarters"].choices = [(name, name) for name in by_name]  # type: ignore[attr-defined]
         chosen = by_name.get(str((data or {}).get("headquarters", "")), gateways[0])
         # Shown with what was chosen, or not yet filled in at all: another choice needs other interfaces.
         self.ends = [end for end in chosen.interfaces.all() if end.addresses]
-        public_first = sorted(self.ends, key=_is_private)
+        public_first = endpoints_of([chosen])
         ends = [(end.name, f"{end.name}, {', '.join(end.addresses)}") for end in public_first]
         self.fields["internet_end"].choices = ends  # type: ignore[attr-defined]
         self.steps = (

@@ -15,6 +15,7 @@ from apps.wan.reservations.portal.models import Reservation
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
 from apps.wan.routing.portal.services import routing_delete
 from apps.wan.standby.portal.models import Standby
+from apps.wan.uplinks.portal.models import Uplink
 from apps.wan.zones.engine.rules import rules_of
 from nfvportal.plugins import Consequence, Deletion, RemovalStep
 from nfvportal.portal.inventory.models import Device, Site
@@ -39,6 +40,8 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
     for model in (LanNetwork, DhcpReservation, PortForward):
         for row in model.objects.filter(gateway__site=site):
             yield Deletion(str(capfirst(model._meta.verbose_name_plural)), str(row))
+    for uplink in Uplink.objects.filter(gateway__site=site).select_related("gateway", "interface"):
+        yield Deletion("Uplinks, with their history", str(uplink))
     for standby in Standby.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Standby settings", standby.gateway.name)
     yield from _orphaned_rules(site)
@@ -63,9 +66,9 @@ def _consequences(
     hubs = {pair.gateway_b for pair in pairs if pair.gateway_b.site_id != site.pk}
     if stranded := _names(gateway for gateway in branches if gateway.pk not in paired):
         yield Consequence(
-            f"{site.name} is the only headquarters of {stranded}. The WAN stops there: tunnels, failover, DHCP, and "
-            "managed Internet access with its NAT. The firewall stays. A gateway that reaches the portal only "
-            "through this site goes offline."
+            f"{site.name} is the only headquarters of {stranded}. Uplinks, networks and local break-out stay "
+            "there. Internet access through this site stops, unless it has local fallback. A gateway that reaches "
+            "the portal only through this site goes offline."
         )
     if others := _names(gateway for gateway in branches if gateway.pk in paired):
         yield Consequence(

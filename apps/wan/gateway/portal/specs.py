@@ -17,8 +17,10 @@ from django.conf import settings as portal_settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db.models import Count, OuterRef, Prefetch, Q, QuerySet, Subquery
 from django.template.defaultfilters import pluralize
+from django.utils.text import get_text_list
 
 from apps.wan.bonding.portal.lasting_proxy import LastingProxies
+from apps.wan.bonding.settings import BondingOptions
 from apps.wan.diagnostics.portal.models import pending_diagnoses
 from apps.wan.firewall.portal.specs import FirewallSpecs
 from apps.wan.formats.gateway_spec import (
@@ -39,19 +41,29 @@ from apps.wan.formats.pair_spec import (
     Subnet,
     Tunnel,
 )
-from apps.wan.internet.portal.specs import class_matches, internet_policy, needs_proxy, proxy_bypass
+from apps.wan.internet.portal.specs import (
+    class_matches,
+    enabled_classes,
+    internet_policy,
+    needs_proxy,
+    proxy_bypass,
+)
 from apps.wan.lan.engine.values import is_proxy_subnet
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.lan.portal.specs import LanSpecs
 from apps.wan.pairs.portal.held_peers import held_intervals_ms, probe_for_held
 from apps.wan.pairs.portal.mapping import drained_of, idle_s_of, mapping_from_json, undrained_home_of
 from apps.wan.pairs.portal.models import Drill, DrillState, MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.settings import MonitoringOptions
 from apps.wan.qos.engine.class_limits import Limit, parse_limit
-from apps.wan.qos.engine.traffic_classes import CLASSES, OTHER, VOICE
+from apps.wan.qos.engine.traffic_classes import VOICE
 from apps.wan.reservations.portal.specs import reservation_specs
 from apps.wan.routing.portal.specs import RoutingSpecs
 from apps.wan.shared.engine.addresses import bypassed_ports, is_port, of_version, parse_shared
+from apps.wan.shared.settings import values_of
 from apps.wan.standby.portal.models import Standby
+from apps.wan.uplinks.portal.specs import UplinkSpecs
+from apps.wan.uplinks.settings import UplinkOptions
 from apps.wan.zones.engine.rules import TRUSTED
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import read_record
@@ -62,6 +74,7 @@ from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device, Interface, L
 Address = IPv4Interface | IPv6Interface
 # What is read along with a site pair.
 GATEWAY_ROWS = (
+    "settings",
     "gateway_a__site",
     "gateway_b__site",
     "gateway_a__standby__device",
@@ -88,7 +101,7 @@ def described_pairs() -> QuerySet[SitePair]:
 
 
 def gateway_spec(device: Device) -> dict[str, Any] | None:
-    """Return the spec of ``wan.gateway``: every site pair of the device; ``None`` if it has nothing to do.
+    """Return the spec of ``wan.gateway``: the device's own site and its site pairs; ``None`` if it has nothing to do.
 
     A pair that the database does not describe completely says so in ``problem``; the others are not touched by it.
     A site's second gateway gets the pairs of the first.
@@ -104,6 +117,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     pairs = list(
         described_pairs()
         .select_related(None)
+        .select_related("settings")
         .prefetch_related("reservations")
         .filter(Q(gateway_a__in=firsts) | Q(gateway_b__in=firsts))
     )
@@ -118,7 +132,8 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     doubled = {each.gateway_id for each in standbys}
     routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
     lans = LanSpecs({first.pk for first in firsts}, routing.networks, doubled)
-    firewalls = FirewallSpecs({first.pk: pairs_at[first.pk] for first in firsts}, routing)
+    uplinks = UplinkSpecs({first.pk for first in firsts})
+    firewalls = FirewallSpecs({first.pk: pairs_at[first.pk] for first in firsts}, routing, uplinks.settings)
 
     proxies = LastingProxies(pairs, routing.networks)
 
@@ -149,6 +164,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             lans.spec(first.pk, specs, is_standby=is_standby),
             firewalls.spec(first.pk),
         )
+        settings = uplinks.extended(settings, first.pk, pairs_at[first.pk])
         if not asked and replace(settings, diagnoses=()) == GatewaySettings():
             return None
         return write_gateway_spec(asked, settings)
@@ -186,15 +202,18 @@ def _drill_spec(drill: Drill, device: Device) -> DrillSpec:
 def gateway_words(device: Device, spec: Spec | None) -> Words:
     """Return the spec of ``wan.gateway`` in words."""
     if spec is None:
-        return Words("Not configured: no site pair uses this gateway")
+        return Words("Not configured: this gateway has no uplinks or networks")
     pairs = spec["pairs"]
     if spec.keys() == {"pairs", "firewall"} and not pairs:
-        return Words("Firewall only: no site pair uses this gateway")
-    text = f"Gateway of {len(pairs)} site pair{pluralize(pairs)}"
-    if "twin" in spec and not spec["twin"]["is_first"]:
-        text += " (standby)"
-    if networks := spec.get("lan", {}).get("networks"):
-        text += f" and {len(networks)} network{pluralize(networks)}"
+        return Words("Firewall only: this gateway has no uplinks or networks")
+    counted = {
+        "site pair": pairs,
+        "uplink": spec.get("uplinks"),
+        "network": spec.get("lan", {}).get("networks"),
+    }
+    parts = [f"{len(items)} {noun}{pluralize(items)}" for noun, items in counted.items() if items]
+    is_standby = "twin" in spec and not spec["twin"]["is_first"]
+    text = f"Gateway of {get_text_list(list(parts), 'and') or 'its site'}" + " (standby)" * is_standby
     if odd_count := sum("problem" in pair for pair in pairs):
         text += f", {odd_count} incomplete"
     if proxied_count := sum("proxy" in pair for pair in pairs):
@@ -273,6 +292,7 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
     )
     probed = max(counts[pair.gateway_a_id], counts[pair.gateway_b_id])
     limits = [parse_limit("class_limits", text) for text in pair.class_limits]
+    branch = pair.branch
     watched = limits if side == "a" else []
     return PairSpec(
         number=pair.pk,
@@ -296,26 +316,23 @@ def _pair_spec(pair: SitePair, device: Device, counts: Mapping[int, int]) -> Pai
             QueuedClass(
                 each.name,
                 each.share,
-                class_matches(pair, each),
+                class_matches(branch, each),
                 tuple(pair.avoids_of(each.name)),
                 pair.call_copies if each.name == VOICE else "never",
                 _threshold(limits, each.name, "ms"),
                 _threshold(limits, each.name, "%", 0.01),
             )
-            for each in CLASSES
-            if pair.traffic_classes and each.name in (*pair.traffic_classes, OTHER)
+            for each in enabled_classes(branch)
         ),
         internet=internet_policy(pair, side),
         drained=frozenset(drained_of(links)),
-        has_disjoint_paths=pair.has_disjoint_paths,
         name_servers=tuple(pair.name_servers) if side == "a" else (),
-        has_fast_samples=pair.has_fast_samples,
         rtt_limits_ms=tuple(sorted({each.most for each in watched if each.unit == "ms"})),
         loss_limits=tuple(sorted({each.most / 100 for each in watched if each.unit == "%"})),
-        measures_rates=pair.measures_rates,
-        spreads_flows=pair.spreads_flows,
         rank=pair.headquarters_rank,
         served_prefixes=tuple(pair.remote_prefixes) if side == "b" and pair.headquarters_rank else (),
+        **values_of(pair, BondingOptions, MonitoringOptions),
+        **values_of(branch, UplinkOptions),
     )
 
 

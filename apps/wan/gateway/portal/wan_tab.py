@@ -1,33 +1,34 @@
-"""The tab WAN of a site: its uplinks and headquarters, and the details of one site pair."""
+"""The tab WAN of a site: its connections to other sites, and the details of one site pair."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
 
 from django.http import HttpRequest
+from django.template.defaultfilters import pluralize
 from django.utils.text import capfirst
 
 from apps.wan.internet.engine.policy import HEADQUARTERS
-from apps.wan.internet.portal.specs import effective_mode, uses_mode
-from apps.wan.internet.portal.views import internet_block
+from apps.wan.internet.portal.specs import pair_access, uses_mode
+from apps.wan.internet.settings import INTERNET
 from apps.wan.pairs.portal.failover_views import failover_blocks
 from apps.wan.pairs.portal.link_badges import BADGES
 from apps.wan.pairs.portal.link_summaries import link_summaries, links_section
 from apps.wan.pairs.portal.live_links import live_block
+from apps.wan.pairs.portal.mapping import end_at
 from apps.wan.pairs.portal.models import SitePair, WanLink
 from apps.wan.pairs.portal.pair_choice import pair_in_focus
 from apps.wan.pairs.portal.pair_settings import settings_block
 from apps.wan.routing.portal.models import GatewayRouting
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels
-from apps.wan.uplinks.portal.forms import end_at
 from nfvportal.common.inputs.values import format_rate
 from nfvportal.plugins import Cell, SiteBlock, SitePanel
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.overview.site_tabs import tab_url
 
 
-def uplinks(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
-    """Yield the links and the headquarters of each branch gateway."""
-    return gateway_panels(request, site, _uplinks, _headquarters)
+def connections(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
+    """Yield the links and the headquarters of each branch gateway, and how any other gets connected."""
+    return gateway_panels(request, site, _links, _headquarters, _offer)
 
 
 def pair_details(request: HttpRequest, site: Site) -> Iterator[SiteBlock | SitePanel]:
@@ -35,41 +36,59 @@ def pair_details(request: HttpRequest, site: Site) -> Iterator[SiteBlock | SiteP
     if (pair := pair_in_focus(request, site)) is None:
         section = links_section(site, request.user)
         actions = [Cell(f"Show all {section.total:,}", section.url)] if section.total else []
-        yield SitePanel(
-            section.title, section.columns, section.rows, "No site pair ends here yet.", actions=actions
-        )
+        if section.total:
+            yield SitePanel(section.title, section.columns, section.rows, actions=actions)
         return
-    yield internet_block(request, pair)
     yield live_block("wan/site/subnet_map.html", pair, manual_page="wan/concepts.md")
     yield from failover_blocks(request, pair)
     yield settings_block(request, pair)
 
 
-def _uplinks(own: GatewayPanels) -> SitePanel | None:
-    gateway, can_edit = own.gateway, own.can_edit
+def _links(own: GatewayPanels) -> SitePanel | None:
+    gateway = own.gateway
     if not gateway.pairs_a.exists():
         return None
     links = WanLink.objects.filter(pair__gateway_a=gateway)
-    states = {each.name: each.state for each in link_summaries(links)}
-    base, rows = f"/wan/gateways/{gateway.name}/uplinks/", []
+    states, rows = {each.name: each.state for each in link_summaries(links)}, []
     for row in links.select_related("link__a", "link__b", "pair__gateway_b"):
         link, (badge, label) = row.link, BADGES[states.get(row.link.name, "unknown")]
-        texts = link.name, row.pair.gateway_b.name, link.provider, format_rate(link.capacity_bps)
+        far = f"{row.pair.gateway_b.name}:{end_at(link, row.pair.gateway_b_id).name}"
+        path = f"uplinks/{row.uplink_id}/" if row.uplink_id else f"links/{link.pk}/"
         rows.append(
             [
-                Cell(end_at(link, gateway.pk).name, f"{base}{link.pk}/" * can_edit),
+                own.link(end_at(link, gateway.pk).name, path),
                 Cell(label, tab_url(gateway.site_id, focus=row.pair.name), badge),
-                *map(Cell, texts),
-                *[Cell("Remove", f"{base}{link.pk}/?delete")] * can_edit,
+                Cell(link.name, detail="spare" * row.is_spare),
+                *map(Cell, (far, link.provider, format_rate(link.capacity_bps))),
             ]
         )
     rows.sort(key=lambda cells: cells[0].text)
-    columns = ["Port", "State", "Link", "Headquarters", "Provider", "Bandwidth", *["Actions"] * can_edit]
-    return SitePanel("Uplinks", columns, rows, actions=[Cell("Add uplink", f"{base}add/")] * can_edit)
+    return SitePanel("Links", ["Port", "State", "Link", "Headquarters", "Provider", "Bandwidth"], rows)
+
+
+def _offer(own: GatewayPanels) -> SitePanel | None:
+    gateway = own.gateway
+    if gateway.pairs_a.exists() or not own.can_edit:
+        return None
+    count = gateway.pairs_b.count()
+    can_join = not count and gateway.uplinks.exists()
+    return SitePanel(
+        "Other sites",
+        (),
+        [],
+        f"This is the headquarters of {count:,} branch{pluralize(count, 'es')}."
+        if count
+        else "This site is not connected to another.",
+        actions=own.actions(
+            ("Connect a branch", "branches/add/"), *[("Connect to a headquarters", "connect/")] * can_join
+        ),
+    )
 
 
 def _headquarters(own: GatewayPanels) -> SitePanel | None:
-    pairs = list(own.gateway.pairs_a.select_related("gateway_b__site").order_by("headquarters_rank", "pk"))
+    pairs = list(
+        own.gateway.pairs_a.select_related("gateway_b__site", "settings").order_by("headquarters_rank", "pk")
+    )
     if not pairs:
         return None
     status, rows = own.status, []
@@ -82,15 +101,15 @@ def _headquarters(own: GatewayPanels) -> SitePanel | None:
                 if report["pair"] == pair.name
                 else Cell("not in use", state="idle")
             )
-        access = dict(pair._meta.get_field("internet_access").flatchoices)[effective_mode(pair)]
+        access = (INTERNET["internet_access"].choices or {})[pair_access(pair).mode]
         if uses_mode(pair, HEADQUARTERS):
-            access += ", with local fallback" if pair.internet_fallback else ", without fallback"
+            access += ", with local fallback" if pair.branch.internet_fallback else ", without fallback"
         texts = (str(pair.headquarters_rank or ""), ", ".join(pair.remote_prefixes), capfirst(access))
         name = Cell(pair.name, tab_url(own.gateway.site_id, "wan", focus=pair.name))
         rows.append(
             [own.link(pair.gateway_b.name, f"headquarters/{pair.pk}/"), role, *map(Cell, texts), name]
         )
-    has_fallback = any(pair.internet_fallback and uses_mode(pair, HEADQUARTERS) for pair in pairs)
+    has_fallback = any(pair_access(pair).falls_back for pair in pairs)
     return SitePanel(
         "Headquarters",
         ("Gateway", "Role", "Rank", "Remote prefixes", "Internet access", "Site pair"),

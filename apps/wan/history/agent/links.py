@@ -28,10 +28,10 @@ DIGITS: Final = {
 WITH_EXTREMES: Final = ("rtt_ms", "rx_bps", "tx_bps")
 
 
-def minute_summary(rows: Sequence[Row]) -> Row:
+def minute_summary(rows: Sequence[Row], key: str = "link") -> Row:
     """Return the summary of one minute's samples. Means are weighted by time: an idle link is sampled less often."""
     last = rows[-1]
-    summary = {"link": last["link"], "since_s": minute_of(last["at_s"]), "sample_count": len(rows)}
+    summary = {key: last[key], "since_s": minute_of(last["at_s"]), "sample_count": len(rows)}
     for name, digits in DIGITS.items():
         known = [row for row in rows if row.get(name) is not None]
         values = [row[name] for row in known]
@@ -129,3 +129,22 @@ class LinkRecorder:
         repaid_s = max(self._repaid_s, now_s) + added_s / INCIDENT_SHARE
         if repaid_s - now_s <= INCIDENT_BURST_S / INCIDENT_SHARE:
             self._repaid_s, self._incident_until_s = repaid_s, until_s
+
+
+@dataclass(slots=True)
+class UplinkRecorder:
+    """Records an uplink that has no tunnel."""
+
+    _minutes: dict[int, list[Row]] = field(default_factory=dict)
+
+    def add(self, row: Row) -> None:
+        """Take a sample."""
+        self._minutes.setdefault(minute_of(row["at_s"]), []).append(row)
+
+    def take_summaries(self, current_minute: int | None) -> list[Row]:
+        """Return the summaries of all other minutes, each with the rates that were measured last."""
+        minutes = [self._minutes.pop(each) for each in sorted(self._minutes) if each != current_minute]
+        return [
+            minute_summary(rows, "uplink") | {name: rows[-1][name] for name in ("up_bps", "down_bps")}
+            for rows in minutes
+        ]

@@ -3,6 +3,7 @@
 | samples of | while watched | otherwise |
 |---|---|---|
 | links | all, and a summary a minute | that summary, changes of state, and all samples around an incident |
+| uplinks without a tunnel | all, and a summary a minute | that summary |
 | measured rates | all | the last of each minute |
 | traffic classes | all rates, and the volumes once a minute | those volumes |
 | the TCP proxy | all | none |
@@ -28,10 +29,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
-from apps.wan.formats.gateway_spec import SITE_LEASE
+from apps.wan.formats.batches import BatchKind, kind_of, typed
+from apps.wan.formats.gateway_spec import SITE_LEASE, GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.history.agent.firewall import FirewallRecorder
-from apps.wan.history.agent.links import LinkRecorder, StateReports, minute_of
+from apps.wan.history.agent.links import LinkRecorder, StateReports, UplinkRecorder, minute_of
 from apps.wan.history.agent.load import LoadRecorder
 from apps.wan.history.agent.site import DhcpReports, HostReports, UsageRecorder
 from apps.wan.shared.agent.rows import Row, batches_of
@@ -40,8 +42,10 @@ from nfvportal.agent.role import RoleContext, SummarisingContext
 # Gateways send their summaries within this time after the full minute, each at its own moment.
 SPREAD_S: Final = 20.0
 INCIDENT_EVERY_S: Final = 2.0
-# Columns of the batches that a portal without summaries does not know.
-SUMMARIES_ONLY: Final = frozenset({"down_bps", "host_mac", "rule_key", "denied_by", "website"})
+# A portal without summaries does not know these.
+SUMMARIES_ONLY: Final = frozenset(
+    {BatchKind.UPLINKS, BatchKind.RATES, BatchKind.HOSTS, BatchKind.HITS, BatchKind.DENIED, BatchKind.BLOCKED}
+)
 
 
 class Reporter:
@@ -67,26 +71,27 @@ class Reporter:
         self._names = FirewallRecorder(("source", "website"))
         self._slowest_bps = math.inf
         self._volumes: Counter[tuple[str, str]] = Counter()  # by link and class
-        self._newest: dict[str, list[Row]] = {}  # what a page that opens needs first
+        self._newest: dict[BatchKind, list[Row]] = {}  # what a page that opens needs first
         self._rates: dict[str, Row] = {}  # by link, until they are sent
         self._incident_due_s = 0.0
         self._delay_s = random.uniform(1, SPREAD_S)  # noqa: S311  # spreads load
         self._timer: asyncio.TimerHandle | None = None
-        # A column that only one kind of batch has -> what takes its rows.
+        self._uplinks: defaultdict[str, UplinkRecorder] = defaultdict(UplinkRecorder)
         self._kinds: dict[str, Callable[[list[Row]], None]] = {
-            "loss_ratio": self._take_links,
-            "down_bps": self._take_rates,
-            "name": self._take_classes,
-            "connection_count": self._take_proxy,
-            "destinations": self._take_usage,
-            "leases": self._take_dhcp,
-            "host_mac": self._take_hosts,
-            "rule_key": partial(self._take_firewall, self._firewall.add_hits),
-            "denied_by": partial(self._take_firewall, self._firewall.add_denied),
-            "website": partial(self._take_firewall, self._names.add_denied),
+            BatchKind.LINKS: self._take_links,
+            BatchKind.UPLINKS: self._take_uplinks,
+            BatchKind.RATES: self._take_rates,
+            BatchKind.CLASSES: self._take_classes,
+            BatchKind.PROXY: self._take_proxy,
+            BatchKind.USAGE: self._take_usage,
+            BatchKind.LEASES: self._take_dhcp,
+            BatchKind.HOSTS: self._take_hosts,
+            BatchKind.HITS: partial(self._take_firewall, self._firewall.add_hits),
+            BatchKind.DENIED: partial(self._take_firewall, self._firewall.add_denied),
+            BatchKind.BLOCKED: partial(self._take_firewall, self._names.add_denied),
         }
 
-    def configure(self, pairs: Sequence[PairSpec], *, counts_usage: bool) -> None:
+    def configure(self, pairs: Sequence[PairSpec], settings: GatewaySettings) -> None:
         """Follow a new spec, and start the summaries. Call it on the event loop."""
         with self._lock:
             self._pair_of = {link.name: pair for pair in pairs for link in pair.links}
@@ -98,8 +103,9 @@ class Reporter:
                 del self._states[name]
                 self._links.pop(name, None)
             own = (link.rate_from("a") for pair in pairs if pair.side == "a" for link in pair.links)
-            self._slowest_bps = min(own, default=math.inf)
-            if not counts_usage:
+            lines = (each.rates.up_bps for each in settings.uplinks)
+            self._slowest_bps = min((*own, *lines), default=math.inf)
+            if not settings.lan.counts_usage:
                 self._usage, self._hosts = UsageRecorder(), HostReports()
                 self._firewall.forget_denied()
                 self._names.forget_denied()
@@ -120,11 +126,12 @@ class Reporter:
 
     def sample(self, columns: Mapping[str, Sequence[object]]) -> None:
         """Take a batch of samples."""
-        take = next((take for column, take in self._kinds.items() if column in columns), None)
+        take = self._kinds.get(kind := kind_of(columns))
         if take is None or not self._is_summarising:
-            if SUMMARIES_ONLY.isdisjoint(columns):
+            if kind not in SUMMARIES_ONLY:
                 self._context.sample(columns)
             return
+        columns = {name: values for name, values in columns.items() if name != "kind"}
         with self._lock:
             take([dict(zip(columns, values, strict=True)) for values in zip(*columns.values(), strict=True)])
 
@@ -143,20 +150,27 @@ class Reporter:
             usage = self._usage.take(keep_count=0 if is_last else 1) if is_usage_due else []
             load = self._load.take_load(minute_of(at_s))
             busiest = self._load.take_busiest(minute_of(at_s), self._slowest_bps)
+            uplinks = [row for each in self._uplinks.values() for row in each.take_summaries(current)]
             self._keep(
-                minutes,
-                [self._rates.pop(name) for name in list(self._rates)],
-                volumes,
-                usage,
-                load if self._is_summarising and self._is_active() else [],
-                busiest,
-                *self._firewall_rows(is_last),
+                {
+                    BatchKind.LINK_MINUTES: minutes,
+                    BatchKind.UPLINK_MINUTES: uplinks,
+                    BatchKind.RATES: [self._rates.pop(name) for name in list(self._rates)],
+                    BatchKind.VOLUMES: volumes,
+                    BatchKind.USAGE: usage,
+                    BatchKind.LOAD: load if self._is_summarising and self._is_active() else [],
+                    BatchKind.BUSIEST: busiest,
+                    **self._firewall_rows(is_last),
+                }
             )
 
-    def _firewall_rows(self, is_urgent: bool) -> tuple[list[Row], ...]:
+    def _firewall_rows(self, is_urgent: bool) -> dict[BatchKind, list[Row]]:
         now_s = time.monotonic()
-        hits = self._firewall.take_hits(now_s, is_urgent=is_urgent)
-        return hits, self._firewall.take_denied(now_s), self._names.take_denied(now_s)
+        return {
+            BatchKind.HITS: self._firewall.take_hits(now_s, is_urgent=is_urgent),
+            BatchKind.DENIED: self._firewall.take_denied(now_s),
+            BatchKind.BLOCKED: self._names.take_denied(now_s),
+        }
 
     @property
     def _is_summarising(self) -> bool:
@@ -178,9 +192,9 @@ class Reporter:
         with self._lock:
             watched = self._watched()
             links = (link for name, link in self._links.items() if self._pair_of[name].name in watched)
-            self._send(row for link in links for row in link.take_unsent())
-            for rows in self._newest.values():
-                self._send(row for row in rows if row["pair"] in watched)
+            self._send(BatchKind.LINKS, (row for link in links for row in link.take_unsent()))
+            for kind, rows in self._newest.items():
+                self._send(kind, (row for row in rows if row["pair"] in watched))
             self._take_rates([])
             self._take_usage([])
             self._take_firewall(self._firewall.add_hits, [])
@@ -197,12 +211,19 @@ class Reporter:
                 self._links[name].add(row, now_s, pair.rtt_limits_ms, pair.loss_limits)
                 if pair.name in watched or pair.reservations:
                     fast += self._links[name].take_unsent()
-        self._send(fast)
-        self._send(states)
+        self._send(BatchKind.LINKS, fast)
+        self._send(BatchKind.LINK_STATES, states)
         if now_s >= self._incident_due_s and any(link.has_incident(now_s) for link in self._links.values()):
             self._incident_due_s = now_s + INCIDENT_EVERY_S
             # They must be acknowledged, because the connection to the portal may run over the link that failed.
-            self._keep([row for link in self._links.values() for row in link.take_unsent()])
+            unsent = [row for link in self._links.values() for row in link.take_unsent()]
+            self._keep({BatchKind.LINKS: unsent})
+
+    def _take_uplinks(self, rows: list[Row]) -> None:
+        for row in rows:
+            self._uplinks[row["uplink"]].add(row)
+        if SITE_LEASE in self._watched():
+            self._send(BatchKind.UPLINKS, rows)
 
     def _take_rates(self, rows: list[Row]) -> None:
         self._rates |= {row["link"]: row for row in rows}
@@ -210,43 +231,46 @@ class Reporter:
         names = [
             name for name in self._rates if name in self._pair_of and self._pair_of[name].name in watched
         ]
-        self._keep([self._rates.pop(name) for name in names])
+        self._keep({BatchKind.RATES: [self._rates.pop(name) for name in names]})
 
     def _take_classes(self, rows: list[Row]) -> None:
         watched = self._watched()
-        self._newest["classes"] = [row | {"sent_bytes": 0} for row in rows]
-        self._send(row for row in self._newest["classes"] if row["pair"] in watched)
+        self._newest[BatchKind.CLASSES] = [row | {"sent_bytes": 0} for row in rows]
+        self._send(
+            BatchKind.CLASSES, (row for row in self._newest[BatchKind.CLASSES] if row["pair"] in watched)
+        )
         for row in rows:
             self._load.add_drops(row)
             self._volumes[row["link"], row["name"]] += row["sent_bytes"]
 
     def _take_proxy(self, rows: list[Row]) -> None:
-        self._newest["proxy"], watched = rows, self._watched()
-        self._send(row for row in rows if row["pair"] in watched)
+        self._newest[BatchKind.PROXY], watched = rows, self._watched()
+        self._send(BatchKind.PROXY, (row for row in rows if row["pair"] in watched))
 
     def _take_usage(self, rows: list[Row]) -> None:
         self._usage.rows += rows
         for row in rows:
             self._load.add_usage(row)
         if SITE_LEASE in self._watched():
-            self._keep(self._usage.take(keep_count=1))
-            self._keep(self._usage.take())
+            self._keep({BatchKind.USAGE: self._usage.take(keep_count=1)})
+            self._keep({BatchKind.USAGE: self._usage.take()})
 
     def _take_dhcp(self, rows: list[Row]) -> None:
-        self._keep([row for row in rows if self._dhcp.is_due(row)])
+        self._keep({BatchKind.LEASES: [row for row in rows if self._dhcp.is_due(row)]})
 
     def _take_hosts(self, rows: list[Row]) -> None:
-        self._keep(self._hosts.due(rows, time.time()))
+        self._keep({BatchKind.HOSTS: self._hosts.due(rows, time.time())})
 
     def _take_firewall(self, add: Callable[[list[Row]], None], rows: list[Row]) -> None:
         add(rows)
         if SITE_LEASE in self._watched():
-            self._keep(*self._firewall_rows(is_urgent=True))
+            self._keep(self._firewall_rows(is_urgent=True))
 
-    def _send(self, rows: Iterable[Row]) -> None:
+    def _send(self, kind: BatchKind, rows: Iterable[Row]) -> None:
         for columns in batches_of(list(rows)):
-            self._context.sample(columns)
+            self._context.sample(typed(kind, columns))
 
-    def _keep(self, *kinds: Sequence[Row]) -> None:
-        if self._telemetry and (batches := [columns for rows in kinds for columns in batches_of(rows)]):
+    def _keep(self, rows: Mapping[BatchKind, Sequence[Row]]) -> None:
+        batches = [typed(kind, columns) for kind, own in rows.items() for columns in batches_of(own)]
+        if self._telemetry and batches:
             self._telemetry.spool.add(self.role, batches)

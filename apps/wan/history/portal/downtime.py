@@ -17,7 +17,9 @@ from apps.wan.history.portal.models import PeerLoss
 from apps.wan.history.portal.series import sql_rows
 from apps.wan.pairs.portal.models import FailoverEvent
 from apps.wan.pairs.portal.selectors import former_links_of, links_of_user
-from nfvportal.portal.accounts.access import AnyUser
+from apps.wan.uplinks.portal.models import UplinkOutage
+from apps.wan.uplinks.portal.selectors import uplink_list
+from nfvportal.portal.accounts.access import AnyUser, within_sites
 
 LOSS_COLUMNS = ("is_branch", "began_at", "ended_at", "is_excused", "has_forwarded", "forwarded_until")
 _FIRST_HOURS = """
@@ -28,7 +30,10 @@ _FIRST_HOURS = """
 
 @dataclass(slots=True)
 class LinkPast:
-    """A link that a branch has or had. ``failovers`` are the times in which its gateways called it down."""
+    """A link that a branch has or had, or an uplink that no link stood for, which has no ``pair``.
+
+    ``failovers`` are the times in which its gateways called it down.
+    """
 
     number: int
     name: str
@@ -45,12 +50,12 @@ class LinkPast:
 
     @property
     def is_removed(self) -> bool:
-        """Whether it has left its site pair."""
+        """Whether it has left its site pair, or its history has ended."""
         return self.until_s < inf
 
 
 class Downtime:
-    """Of the links that a user may see, in five queries.
+    """Of the links that a user may see, in a constant number of queries.
 
     Args:
         site_id: only the links of this branch.
@@ -93,9 +98,23 @@ class Downtime:
         )
 
     def of_site(self, site_id: int) -> list[Outage]:
-        """Return when none of its headquarters could reach a branch."""
+        """Return when none of its headquarters could reach a branch or, without any, when no uplink worked."""
+        own = self.by_site.get(site_id, ())
+        links, uplinks = ([link for link in own if bool(link.pair) == has_pair] for has_pair in (True, False))
+        lines = {
+            link.name: (
+                [(link.since_s, link.until_s)],
+                [Outage(*span, "providers") for span in link.failovers],
+            )
+            for link in uplinks
+        }
+        alone = without(site_downtime(lines), ((link.since_s, link.until_s) for link in links))
+        offline = [Outage(*span, "providers") for span in overlap(alone, [self.window])]
+        return sorted([*offline, *self._unreachable(links)])
+
+    def _unreachable(self, links: Iterable[LinkPast]) -> list[Outage]:
         pairs: dict[str, tuple[list[Span], list[Outage]]] = {}
-        for link in self.by_site.get(site_id, ()):
+        for link in links:
             existed, _ = pairs.setdefault(link.pair, ([], self.of_pair(link)))
             existed.append((link.since_s, link.until_s))
         outages = [each for _, own in pairs.values() for each in own]
@@ -109,7 +128,10 @@ def _links(
 ) -> dict[int, LinkPast]:
     current, former = links_of_user(user).order_by(), former_links_of(user).filter(left_at__gt=since)
     if is_headquarters:
-        current, former = current.filter(pair__gateway_b__site=site_id), former.filter(headquarters=site_id)
+        current, former = (
+            current.filter(pair__gateway_b__site=site_id),
+            former.filter(headquarters=site_id, number__gt=0),
+        )
     elif site_id is not None:
         current, former = current.filter(pair__gateway_a__site=site_id), former.filter(site=site_id)
     links = {
@@ -142,10 +164,30 @@ def _links(
     for number, began, ended in failovers.values_list("wan_link_id", "last_heard_at", "restored_at"):
         if number in links:
             links[number].failovers.append((began.timestamp(), _end_s(ended)))
+    links |= {} if is_headquarters else _uplinks(user, since, until, site_id)
     for row_of_link in sql_rows(_FIRST_HOURS, [list(links)]):
         # Without any hour, it has only just begun.
         links[row_of_link["link"]].since_s = row_of_link["at_s"] or timezone.now().timestamp() - 3600
     return links
+
+
+def _uplinks(user: AnyUser, since: datetime, until: datetime, site_id: int | None) -> dict[int, LinkPast]:
+    """Return the uplinks that have been measured since a time. The links of their tunnels continue their history."""
+    rows = within_sites(uplink_list(), user, "gateway__site").filter(latest__at_s__gt=since.timestamp())
+    found = {
+        row.pk: LinkPast(
+            row.history_number, str(row), "", row.gateway.site_id, row.gateway.site.name, row.provider,
+            row.capacity_bps, row.upload_bps, until_s=row.latest["at_s"] if row.has_tunnel else inf,
+        )
+        for row in (rows if site_id is None else rows.filter(gateway__site=site_id))
+    }  # fmt: skip
+    outages = UplinkOutage.objects.filter(
+        Q(ended_at=None) | Q(ended_at__gt=since), uplink__in=found, began_at__lt=until
+    )
+    for pk, began, ended in outages.values_list("uplink", "began_at", "ended_at"):
+        if began.timestamp() < found[pk].until_s:
+            found[pk].failovers.append((began.timestamp(), min(_end_s(ended), found[pk].until_s)))
+    return {link.number: link for link in found.values()}
 
 
 def _losses(

@@ -21,6 +21,7 @@ from apps.wan.pairs.portal.pair_lines import rate_text, size_text
 from nfvportal.plugins import Finding, Period
 from nfvportal.plugins.timeline import minute_runs
 from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.overview.site_tabs import tab_url
 from nfvportal.portal.web.pages.durations import duration_text
 
 # Limits of a minute's means.
@@ -33,7 +34,7 @@ MAX_NAMES: Final = 5
 # The probes that a failure costs may be counted this much earlier or later.
 AROUND_FAILURE_S: Final = 5
 CAUSES: Final[Mapping[Cause, str]] = {
-    "providers": "Both gateways were running, so its providers failed.",
+    "providers": "Its providers failed, not a gateway.",
     "headquarters": "Its headquarters had failed, not its providers.",
     "gateway": "Its gateway was off, or the agent was not running.",
     "unknown": "Its gateway has not reported yet whether it was running.",
@@ -59,8 +60,10 @@ Minutes = Mapping[float, Mapping[str, Any]]
 
 
 def pair_url(link: LinkPast) -> str:
-    """Return the page of a link's site pair; empty if the link was removed."""
-    return "" if link.is_removed else f"/wan/pairs/{link.pair}/"
+    """Return the page of a link's site pair, or of an uplink; empty if it was removed."""
+    if link.is_removed:
+        return ""
+    return f"/wan/pairs/{link.pair}/" if link.pair else tab_url(link.site_id, "wan")
 
 
 def _was(ended_s: float, window: Span) -> str:
@@ -181,7 +184,8 @@ def _failures(link: LinkPast, spans: Sequence[Span], window: Span) -> Iterator[F
             else f"{_was(own[0][1], window)} down for {_duration(length_s(own))}"
         )
         evidence = ["No probes passed on it, while the site was reachable by another link."]
-        message = f"Link {link.name}{f' of {link.provider}' * bool(link.provider)} {what}."
+        noun = "Link" if link.pair else "Uplink"
+        message = f"{noun} {link.name}{f' of {link.provider}' * bool(link.provider)} {what}."
         yield Finding("wan.link_down", own[0][0], own[-1][1], message, evidence, pair_url(link))
 
 

@@ -7,6 +7,7 @@ from typing import Any, Final
 from django.utils import timezone
 
 from apps.wan.events import LINK_STATES, LinkMeasurement
+from apps.wan.formats.batches import BatchKind
 from apps.wan.history.portal.minutes import MINUTES_KEPT, summaries_store
 from apps.wan.history.portal.samples import LATE_AT_MOST, LINK_COLUMNS, is_storable, latest_set, samples_copy
 from apps.wan.pairs.engine.pair_verdict import WORKING
@@ -15,7 +16,15 @@ from apps.wan.pairs.portal.failovers import LinkReport, LinkWord, link_reports_r
 from apps.wan.pairs.portal.link_badges import high_loss_ratio
 from apps.wan.pairs.portal.reports import KnownLink, known_links, moment_of
 from apps.wan.pairs.portal.selectors import busier_bps
-from apps.wan.shared.portal.rows import GATEWAY, MINUTES, STATES, DeviceBatches, DeviceRows, device_rows
+from apps.wan.shared.portal.rows import (
+    GATEWAY,
+    MINUTES,
+    STATES,
+    DeviceBatches,
+    DeviceRows,
+    device_rows,
+    of_kind,
+)
 
 # Events report state changes. A sample corrects the state only if no event has done so within this time.
 STATE_PATIENCE: Final = timedelta(seconds=3)
@@ -31,11 +40,9 @@ def link_batches_ingest(batches: DeviceBatches) -> None:
     Side ``b`` measures the same links; only the states that it tells count. Rows of links that do not end at the
     gateway, with times far from ours or values beyond their limits are left out.
     """
-    minutes = device_rows(MINUTES, [each for each in batches if "since_s" in each[1]])
-    states = device_rows(STATES, [each for each in batches if "new_state" in each[1]])
-    samples = device_rows(
-        GATEWAY, [each for each in batches if not {"since_s", "new_state"} & each[1].keys()]
-    )
+    minutes = device_rows(MINUTES, of_kind(batches, BatchKind.LINK_MINUTES))
+    states = device_rows(STATES, of_kind(batches, BatchKind.LINK_STATES))
+    samples = device_rows(GATEWAY, of_kind(batches, BatchKind.LINKS))
     now = timezone.now()
     for _, row in minutes:  # a corrected clock shifts a minute's start
         row["at_s"], row["interval_s"] = row["since_s"] + 60, 60

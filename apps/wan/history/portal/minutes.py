@@ -77,7 +77,14 @@ def minutes_roll_up(since: datetime) -> None:
 def hours_roll_up(since: datetime) -> None:
     """Write the hours from ``since`` on, which are not packed yet; repeating it gives the same rows."""
     minutes = "SELECT * FROM wan_linkminute WHERE wan_link_id = due.link AND minute >= date_trunc('hour', %(since)s)"
-    _execute(_hours_sql("(SELECT id FROM wan_wanlink) AS due (link)", minutes, "<="), since=since)
+    _execute(
+        _hours_sql(
+            "(SELECT id FROM wan_wanlink UNION ALL SELECT -id FROM wan_uplink WHERE latest <> '{}') AS due (link)",
+            minutes,
+            "<=",
+        ),
+        since=since,
+    )
 
 
 def minutes_pack(before: datetime) -> None:

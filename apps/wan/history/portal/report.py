@@ -39,7 +39,7 @@ class Report(NamedTuple):
 
 
 def month_report(user: AnyUser, since: datetime, until: datetime) -> Report:
-    """Return the report of a user's branches, with links that were removed since. Failover tests do not count.
+    """Return the report of a user's sites, with links that were removed since. Failover tests do not count.
 
     Complexity: a constant number of queries, and one for each maintenance window with a tag.
     """
@@ -106,7 +106,11 @@ def _site_report(
     downtime: Downtime, link: LinkPast, heard_s: float, windows: Sequence[Silence]
 ) -> SiteReport:
     outages = downtime.of_site(link.site_id)
-    planned = _planned(windows, link.site_id, "wan.site_cut_off") if outages else []
+    planned = (
+        _planned(windows, link.site_id, "wan.site_cut_off" if link.pair else "wan.internet_lost")
+        if outages
+        else []
+    )
     figures = _figures((each[:2] for each in outages), planned, heard_s, downtime.window)
     for failure in figures["failures"]:
         failure["cause"] = next(each.cause for each in outages if each.ended_s >= failure["ended_s"])
@@ -121,7 +125,11 @@ def _link_report(
     volumes: list[ClassVolume],
 ) -> LinkReport:
     failures = downtime.of_link(link)
-    planned = _planned(windows, link.site_id, "wan.link_down") if failures else []
+    planned = (
+        _planned(windows, link.site_id, "wan.link_down" if link.pair else "wan.uplink_down")
+        if failures
+        else []
+    )
     report = {
         "link": link.name,
         "pair": link.pair,

@@ -110,7 +110,7 @@ def _site_table(sites: Sequence[SiteReport], since_s: int, until_s: int) -> Tabl
         *_downtime_columns("Outages", until_s - since_s),
         Column("Causes", cell=causes),
     ]
-    return Table("sites", "Sites as a table", columns, sites, "No branches yet.")
+    return Table("sites", "Sites as a table", columns, sites, "No sites with uplinks yet.")
 
 
 def _provider_table(links: Sequence[LinkReport]) -> Table:
@@ -176,7 +176,7 @@ def _link_details(
         Column("End", cell=lambda row: time_html(row["ended_s"])),
         Column("Duration", is_number=True, cell=lambda row: _span(row["ended_s"] - row["began_s"])),
     ]
-    no_volumes = "Enable QoS on the site pair to see volumes by class."
+    no_volumes = "Volumes by class are counted on the links between sites that have QoS."
     site_id = next((each["site_id"] for each in sites if each["site"] == link["site"]), None)
     return {
         "chosen": {**link, "since_s": since_s, "until_s": until_s},

@@ -9,6 +9,7 @@ from typing import Any
 from django.utils import timezone
 
 from apps.wan.bonding.portal.subflow_links import subflow_links_ingest
+from apps.wan.formats.batches import BatchKind, kind_of
 from apps.wan.history.portal.gateway_load import load_ingest
 from apps.wan.history.portal.link_samples import link_batches_ingest
 from apps.wan.history.portal.measured_rates import rates_ingest
@@ -35,8 +36,10 @@ from apps.wan.shared.portal.rows import (
     VOLUMES,
     DeviceBatches,
     device_rows,
+    of_kind,
     rows_of,
 )
+from apps.wan.uplinks.portal.reports import measurements_ingest
 from nfvportal.portal.fleet.southbound.sample_rows import Columns
 from nfvportal.portal.inventory.models import Device
 
@@ -47,14 +50,9 @@ def gateway_batches_ingest(batches: DeviceBatches) -> None:
     """Take the samples and summaries of many gateways, kind by kind."""
     gateway_of = gateway_ids({device_id for device_id, _ in batches})
     # Always in the same order, so that two workers take their locks alike.
-    by_function: dict[_Ingest, list[tuple[int, Columns]]] = {
-        each: [] for each in (*_BY_COLUMN.values(), link_batches_ingest)
-    }
+    by_function: dict[_Ingest, list[tuple[int, Columns]]] = {each: [] for each in INGESTS.values()}
     for device_id, columns in batches:
-        if device_id in gateway_of:
-            function = next(
-                (each for column, each in _BY_COLUMN.items() if column in columns), link_batches_ingest
-            )
+        if device_id in gateway_of and (function := INGESTS.get(kind_of(columns))):
             by_function[function].append((gateway_of[device_id], columns))
     for function, own in by_function.items():
         if own:
@@ -84,9 +82,9 @@ def proxy_samples_ingest(*, device_id: int, columns: Columns) -> None:
 def class_samples_ingest(batches: DeviceBatches) -> None:
     """Store the rates and per-minute volumes of traffic classes, and publish the rates to subscribers."""
     now = timezone.now()
-    volumes = device_rows(VOLUMES, [each for each in batches if "dropped_count" not in each[1]])
+    volumes = device_rows(VOLUMES, of_kind(batches, BatchKind.VOLUMES))
     rates: dict[int, ClassRates] = {}
-    for batch in (each for each in batches if "dropped_count" in each[1]):
+    for batch in of_kind(batches, BatchKind.CLASSES):
         if rows := [row for _, row in device_rows(CLASSES, [batch]) if is_storable(row["at_s"], now)]:
             at = moment_of(max(row["at_s"] for row in rows))
             rates[batch[0]] = ClassRates(device_id=batch[0], at=at, rates=rows)
@@ -164,17 +162,20 @@ def _identity(flow: Mapping[str, Any]) -> tuple[Any, ...]:
     return flow["token"], flow["local"], flow["remote"], flow["index"]
 
 
-# A column that only one kind of a gateway's batches has -> what takes them. Those about links have none of these.
-_BY_COLUMN: dict[str, _Ingest] = {
-    "reservation": partial(_one_by_one, reservation_samples_ingest),  # first: it also counts drops and bytes
-    "connection_count": partial(_one_by_one, proxy_samples_ingest),
-    "dropped_count": class_samples_ingest,
-    "sent_bytes": class_samples_ingest,
-    "cut_at_s": arrivals_ingest,
-    "wan_link": partial(_one_by_one, subflow_links_ingest),
-    "leases": site_reports_ingest,
-    "destinations": site_reports_ingest,
-    **dict.fromkeys(("host_mac", "busy_host", "rule_key", "denied_by", "website"), host_reports_ingest),
-    "cpu_percent": load_ingest,
-    "down_bps": rates_ingest,
+# What takes each kind of a gateway's batches.
+INGESTS: dict[str, _Ingest] = {
+    BatchKind.RESERVATIONS: partial(_one_by_one, reservation_samples_ingest),
+    BatchKind.PROXY: partial(_one_by_one, proxy_samples_ingest),
+    **dict.fromkeys((BatchKind.CLASSES, BatchKind.VOLUMES), class_samples_ingest),
+    BatchKind.ARRIVALS: arrivals_ingest,
+    BatchKind.SUBFLOWS: partial(_one_by_one, subflow_links_ingest),
+    **dict.fromkeys((BatchKind.LEASES, BatchKind.USAGE), site_reports_ingest),
+    **dict.fromkeys(
+        (BatchKind.HOSTS, BatchKind.BUSIEST, BatchKind.HITS, BatchKind.DENIED, BatchKind.BLOCKED),
+        host_reports_ingest,
+    ),
+    BatchKind.LOAD: load_ingest,
+    BatchKind.RATES: rates_ingest,
+    **dict.fromkeys((BatchKind.UPLINKS, BatchKind.UPLINK_MINUTES), measurements_ingest),
+    **dict.fromkeys((BatchKind.LINKS, BatchKind.LINK_STATES, BatchKind.LINK_MINUTES), link_batches_ingest),
 }

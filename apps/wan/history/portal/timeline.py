@@ -182,6 +182,16 @@ def _load_tracks(gateways: Sequence[Device], period: Period) -> Iterator[Track]:
 
 def _failovers(links: Sequence[LinkPast], period: Period) -> Iterator[Mark]:
     by_number = {link.number: link for link in links}
+    for link in (link for link in links if not link.pair):
+        for began_s, ended_s in link.failovers[:MAX_FAILOVERS]:
+            yield Mark(
+                "Failover",
+                began_s,
+                f"{link.name} was down",
+                pair_url(link),
+                min(period.until_s, ended_s),
+                "warning",
+            )
     rows = FailoverEvent.objects.filter(
         Q(restored_at=None) | Q(restored_at__gt=period.since),
         wan_link__in=by_number,

@@ -4,14 +4,17 @@ import asyncio
 import logging
 import re
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from apps.wan.formats.batches import Columns
+from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.lan_spec import PROVIDERS
 from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
-from apps.wan.internet.agent.providers import ProviderPath, Providers, provider_tunnels
+from apps.wan.formats.uplink_spec import UplinkSpec
+from apps.wan.internet.agent.providers import ProviderPath, Providers
 from apps.wan.internet.agent.rules import (
     FROM_TUNNEL_MARKS,
     LATE_PACKETS_S,
@@ -30,7 +33,14 @@ from apps.wan.shared.agent.learned_names import LearnedNames
 from apps.wan.shared.agent.marks import HEADQUARTERS_MARK, id_of, provider_mark
 from apps.wan.shared.agent.part import GatewayState
 from apps.wan.shared.agent.resolvers import ProviderResolvers
-from apps.wan.shared.agent.uplinks import Uplinks, look_around
+from apps.wan.shared.agent.uplinks import (
+    Uplinks,
+    look_around,
+    managed_branches,
+    own_policy,
+    own_uplinks,
+    wireguard_underlays,
+)
 from apps.wan.shared.engine.addresses import EVERYWHERE
 from nfvportal.agent.guard import Guard
 from nfvportal.common.errors import InvalidInputError
@@ -39,6 +49,7 @@ from nfvportal.datapath.linux.netlink import ROUTE_BLACK_HOLE, Netlink, Route, R
 from nfvportal.datapath.linux.nftables import NftTable
 from nfvportal.datapath.linux.numbers import (
     BGP_PROTOCOL,
+    INTERNET_CONNECTIONS,
     INTERNET_FALLBACK_RULES,
     INTERNET_MARKS,
     INTERNET_PROTOCOL,
@@ -56,10 +67,10 @@ KERNEL_LACKS = re.compile(
 
 
 class InternetAccess:
-    """Keeps Internet access equal to the site pairs' policies. For the event loop's thread."""
+    """Follows the gateway's Internet policy, and translates for its branches. For the event loop's thread."""
 
-    def __init__(self, state: GatewayState, state_dir: Path) -> None:
-        self.providers = Providers(state, self._follow_providers)
+    def __init__(self, state: GatewayState, state_dir: Path, sample: Callable[[Columns], None]) -> None:
+        self.providers = Providers(state, self._follow_providers, sample)
         self._state = state
         self._table, self._guard = NftTable(TABLE), Guard(state_dir, "internet")
         self._routes = PolicyRoutes("Internet", INTERNET_PROTOCOL, INTERNET_MARKS)
@@ -74,9 +85,14 @@ class InternetAccess:
         self._late_until_s = 0.0
 
     async def reconcile(
-        self, pairs: Collection[PairSpec], uplinks: Uplinks, *, is_active: bool = True
+        self,
+        settings: GatewaySettings,
+        pairs: Collection[PairSpec],
+        uplinks: Uplinks,
+        *,
+        is_active: bool = True,
     ) -> None:
-        """Install what these pairs need, and remove the rest.
+        """Install what the gateway and these pairs need, and remove the rest.
 
         Args:
             is_active: ``False`` on a standby gateway, which has the rules but checks no providers.
@@ -85,20 +101,21 @@ class InternetAccess:
             InvalidInputError: the device lacks nftables, or its kernel rejects the rules.
             OSError: a netlink request failed.
         """
-        managed = [pair for pair in pairs if pair.internet]
-        if not managed and self._is_removed:
+        own, configured = own_uplinks(settings, pairs), own_policy(settings, pairs)
+        backhauled = [pair for pair in pairs if pair.internet and pair.side == "b"]
+        managed = bool(configured or backhauled)
+        if not (managed or own) and self._is_removed:
             return
         self._is_removed, state = False, self._state
-        # Several only if they lead to alternative headquarters. The order must not follow the one in use.
-        branch = sorted((pair for pair in managed if pair.side == "a"), key=lambda pair: pair.number)
-        backhauled = [pair for pair in managed if pair.side == "b"]
-        configured = self._with_learned_names(min(branch, key=lambda pair: pair.rank, default=None))
+        branch, configured = managed_branches(pairs), self._with_learned_names(configured)
         policy = configured and (
             configured.without_headquarters() if state.is_headquarters_lost else configured
         )
-        await self._watch_providers(branch if is_active else [], configured, uplinks)
-        state.internet_mode, state.provider_dns = policy.mode if policy else "", self.providers.dns
-        networks = await asyncio.to_thread(_networks, pairs, branch, backhauled, uplinks) if managed else None
+        routed, returning = (own, branch) if is_active else ((), [])
+        paths = await asyncio.to_thread(self._route, routed, returning, uplinks, is_managed=bool(policy))
+        await self._watch_providers(routed, configured, paths)
+        state.internet_mode, state.provider_dns = (policy.mode, self.providers.dns) if policy else ("", None)
+        networks = await asyncio.to_thread(_networks, pairs, own, uplinks) if managed else None
         is_backhauled = bool(policy and policy.uses(HEADQUARTERS))
         if self._is_backhauled:
             self._late_until_s = time.monotonic() + LATE_PACKETS_S
@@ -106,6 +123,7 @@ class InternetAccess:
             networks,
             shared=state.shared_uplinks,
             forwards=[each for each in state.settings.lan.forwards if each.via != PROVIDERS],
+            is_headquarters=bool(backhauled),
             has_left_headquarters=not is_backhauled and time.monotonic() < self._late_until_s,
         )
         self._branch = (policy, networks) if policy and networks else None
@@ -125,47 +143,53 @@ class InternetAccess:
         await asyncio.to_thread(self._guard.ensure, closed)
         if managed:
             await asyncio.to_thread(delete_connections, UNTRANSLATED_MARK)
-        self._is_removed = not managed
+        self._is_removed = not (managed or own)
 
     async def close(self) -> None:
         """Stop the health checks. The kernel keeps using the active provider."""
-        self._names.reconcile([])
+        self._names.watch(())
         async with self._installing:
             await self.providers.watch([], ())
 
-    def _with_learned_names(self, branch: PairSpec | None) -> InternetPolicy | None:
-        """Return a branch's policy, with the addresses that its classes' DNS names have so far."""
-        if branch is None or branch.internet is None:
-            self._names.reconcile([])
-            return None
-        classes = tuple(QueuedClass(each.mode, 1.0, each.match) for each in branch.internet.classes)
-        (learned,) = self._names.reconcile([replace(branch, classes=classes)])
-        return replace(
-            branch.internet, classes=tuple(ClassAccess(each.name, each.match) for each in learned.classes)
+    def _with_learned_names(self, policy: InternetPolicy | None) -> InternetPolicy | None:
+        """Return a policy with the addresses that its classes' DNS names have so far."""
+        classes = [QueuedClass(each.mode, 1.0, each.match) for each in (policy.classes if policy else ())]
+        learned = self._names.watch(classes)
+        return policy and replace(
+            policy, classes=tuple(ClassAccess(each.name, learned[each].match) for each in classes)
         )
 
     async def _watch_providers(
-        self, branch: Sequence[PairSpec], policy: InternetPolicy | None, uplinks: Uplinks
+        self, own: Sequence[UplinkSpec], policy: InternetPolicy | None, paths: Mapping[int, ProviderPath]
     ) -> None:
-        """Route to the providers, and check them if break-out, its fallback or the resolver may use them."""
-        paths = await asyncio.to_thread(self._route, branch, uplinks)
+        """Check the uplinks that break-out, its fallback or the resolver may use, and those that no tunnel checks."""
+        state = self._state
+        branch = [pair for pair in state.specs_of(state.asked) if pair.side == "a"]
+        branch.sort(key=lambda pair: (not pair.internet, pair.number))
         is_used = policy is not None and (
             policy.without_headquarters().uses(LOCAL)
-            or (self._state.settings.lan.has_resolver and policy.mode != OFF)
+            or (state.settings.lan.has_resolver and policy.mode != OFF)
         )
+        probed = set() if is_used else wireguard_underlays(branch)
+        targets = policy.targets if policy else state.settings.targets
         async with self._installing:
-            await self.providers.watch(branch if is_used else [], policy.targets if policy else ())
-            self.providers.update(branch, paths)
+            await self.providers.watch([each for each in own if each.name not in probed], targets)
+            self.providers.update(branch, paths, balances=bool(policy and policy.balances))
 
-    def _route(self, branch: Sequence[PairSpec], uplinks: Uplinks) -> dict[int, ProviderPath]:
-        """Keep a routing table for each provider and for replies through the tunnels; return the routed providers."""
+    def _route(
+        self, own: Sequence[UplinkSpec], branch: Sequence[PairSpec], uplinks: Uplinks, *, is_managed: bool
+    ) -> dict[int, ProviderPath]:
+        """Keep a routing table for each provider and for replies through the tunnels; return the routed providers.
+
+        On an unmanaged gateway, only the health checks use them.
+        """
         routes, rules, paths, anywhere = set(), set(), {}, EVERYWHERE[4]
-        tunnels = provider_tunnels(branch).values()
-        for at, tunnel in enumerate(tunnels):
-            mark = provider_mark(tunnel)
+        for at, each in enumerate(own):
+            mark = provider_mark(each)
             rules.add(Rule(anywhere, mark, INTERNET_RULE, INTERNET_PROTOCOL, mark=mark))
-            rules.add(Rule(anywhere, mark, INTERNET_FALLBACK_RULES[at], INTERNET_PROTOCOL))
-            if uplink := self._uplinks.find(tunnel.underlay, router=tunnel.router):
+            if is_managed:
+                rules.add(Rule(anywhere, mark, INTERNET_FALLBACK_RULES[at], INTERNET_PROTOCOL))
+            if uplink := self._uplinks.find(each.name, router=each.router):
                 route = Route(anywhere, mark, 0, INTERNET_PROTOCOL, mtu_bytes=self.providers.mtu_bytes(mark))
                 routes.add(replace(route, oif=uplink.index, gateway=uplink.router, source=uplink.source))
                 with Netlink() as kernel:
@@ -178,7 +202,7 @@ class InternetAccess:
                 Route(anywhere, mark, id_of(pair.number, pair.default_subnet(4) or 0), INTERNET_PROTOCOL)
             )
             routes.add(Route(anywhere, mark, 0, INTERNET_PROTOCOL, BLACK_HOLE_METRIC, ROUTE_BLACK_HOLE))
-        loosen_filters({tunnel.underlay for tunnel in tunnels})
+        loosen_filters({each.name for each in own})
         refused = self._routes.ensure(routes, rules).refused
         return {mark: path for mark, path in paths.items() if mark not in refused}
 
@@ -216,21 +240,13 @@ def _return_marks(branch: Sequence[PairSpec]) -> dict[int, PairSpec]:
     }
 
 
-def _networks(
-    pairs: Collection[PairSpec],
-    branch: Sequence[PairSpec],
-    backhauled: Collection[PairSpec],
-    uplinks: Uplinks,
-) -> Networks:
-    """Return the gateway's networks, with the uplinks of its managed pairs: as a branch, or else as a headquarters."""
-    tunnels = (
-        provider_tunnels(branch).values()
-        if branch
-        else [one for pair in backhauled for one in provider_tunnels([pair]).values()]
-    )
-    marks = {
-        tunnel.underlay: provider_mark(tunnel) for tunnel in tunnels if tunnel.underlay in uplinks.networks
-    }
+def _networks(pairs: Collection[PairSpec], own: Sequence[UplinkSpec], uplinks: Uplinks) -> Networks:
+    """Return the gateway's networks, with its own uplinks and those at which its branches' Internet traffic arrives."""
+    branch = managed_branches(pairs)
+    served = (link for pair in pairs if pair.internet and not branch for link in pair.links)
+    marks = {link.uplink: INTERNET_CONNECTIONS[link.tunnel.port] for link in served if link.tunnel}
+    marks |= {each.name: provider_mark(each) for each in own}
+    marks = {name: mark for name, mark in marks.items() if name in uplinks.networks}
     with Netlink() as kernel:
         around = look_around(kernel, marks)
         learned = [route.prefix for route in kernel.routes(BGP_PROTOCOL)]

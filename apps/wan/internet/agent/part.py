@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Mapping
 
+from apps.wan.formats.batches import BatchKind
+from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.internet.agent.access import InternetAccess
 from apps.wan.internet.engine.policy import FALLBACK, HEADQUARTERS, LOCAL
@@ -21,12 +23,12 @@ class InternetPart(Part):
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
-        self._access = InternetAccess(state, context.state_dir)
+        self._access = InternetAccess(state, context.state_dir, self.sampler(BatchKind.UPLINKS))
         state.down_providers = lambda: {
-            str(row["link"]) for row in self._access.providers.report if row["state"] == DOWN
+            str(row["uplink"]) for row in self._access.providers.report if row["state"] == DOWN
         }
         state.provider_mtus = lambda: {
-            str(row["link"]): size
+            str(row["uplink"]): size
             for row in self._access.providers.report
             if isinstance(size := row.get("mtu_bytes"), int)
         }
@@ -43,13 +45,17 @@ class InternetPart(Part):
     async def reconcile(self) -> None:
         """Install the policies. Without a valid spec, what an earlier run installed stays."""
         state = self.state
-        if (pairs := state.specs_of(state.asked)) or not state.asked:
+        if (pairs := state.specs_of(state.asked)) or not state.asked or state.settings.internet:
             with self.protecting():
-                await self._access.reconcile(pairs, state.uplinks, is_active=state.is_active)
+                await self._access.reconcile(state.settings, pairs, state.uplinks, is_active=state.is_active)
 
     def users(self) -> list[PairSpec]:
         """Return the managed pairs."""
         return [pair for pair in self.state.specs_of(self.state.asked) if pair.internet]
+
+    def serves_site(self) -> bool:
+        """Whether the gateway has uplinks or a policy of its own."""
+        return bool(self.state.settings.uplinks or self.state.settings.internet)
 
     def report(self) -> Mapping[str, object]:
         """Return the health of the providers."""
@@ -69,7 +75,7 @@ class InternetPart(Part):
     async def withdraw(self) -> None:
         """Remove the rules and routes."""
         await self._access.close()
-        await self._access.reconcile([], Uplinks())
+        await self._access.reconcile(GatewaySettings(), [], Uplinks())
 
     async def close(self) -> None:
         """Stop the health checks."""

@@ -66,6 +66,7 @@ class Networks:
         returns: mark -> the links of a site pair, for replies that no default route leads back to it.
         shared: uplink -> the address that moves to the standby. Masquerading would not select it.
         forwards: the port forwards at the headquarters.
+        is_headquarters: whether it carries the Internet traffic of branches.
         has_left_headquarters: whether servers may still send through it, for connections that no longer go there.
     """
 
@@ -76,12 +77,13 @@ class Networks:
     returns: Mapping[int, frozenset[str]] = field(default_factory=dict)
     shared: Mapping[str, str] = field(default_factory=dict)
     forwards: Sequence[Forward] = ()
+    is_headquarters: bool = False
     has_left_headquarters: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Exits:
-    """The state of a branch's providers.
+    """The state of a gateway's providers.
 
     Args:
         marks: of the usable providers, the active one first.
@@ -125,7 +127,7 @@ def name_sets(policy: InternetPolicy) -> dict[str, list[str]]:
 def branch_rules(
     policy: InternetPolicy, networks: Networks, exits: Exits, classes: Sequence[QueuedClass] = ()
 ) -> str:
-    """Return the tables of a branch. Its QoS ``classes`` avoid the providers of their last-resort links."""
+    """Return the tables of a managed gateway. Its QoS ``classes`` avoid the providers of their last-resort links."""
     ipv4 = [
         *_exit_filter(policy, networks, 4, _clamps(exits, 4)),
         *_break_out(exits if policy.uses(LOCAL) else Exits(), classes),
@@ -241,6 +243,17 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
         OFF: rejection(4, "Internet access is off"),
     }
     links = quoted(networks.links)  # nft 1.0 takes no named set after fib
+    if networks.is_headquarters and policy.mode != HEADQUARTERS:
+        # The TCP proxy opens a branch's connections here, with their hosts' addresses.
+        yield chain(
+            "proxied",
+            REPLY_STEERING,
+            "ct direction reply accept",
+            "fib saddr type local accept",
+            *(f"ip daddr @{each} accept" for each in ("internal", "private", "nearby")),
+            *(f"ct mark {mark:#x} meta mark set {mark:#x} accept" for mark in marks),
+            exits[policy.mode],
+        )
     yield from _reversed(policy, networks)
     yield chain(
         "steer",
@@ -263,7 +276,7 @@ def _steering(policy: InternetPolicy, networks: Networks, providers: Exits) -> I
         "fib daddr type { local, broadcast, multicast } accept",
         f"{lost} {_use(marks[0])}" if lost else "",
         f"ip daddr @private fib daddr oifname {links} {rejection(4, 'a private network that is no remote prefix')}"
-        if policy.adds_default_route
+        if policy.adds_default_route and networks.links
         else "",
         "ip daddr @private accept",
         "ip daddr @nearby accept",

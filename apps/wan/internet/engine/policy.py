@@ -1,4 +1,4 @@
-"""The Internet access settings of a site pair, as the portal and the agent both validate them.
+"""The Internet access settings of a gateway, as the portal and the agent both validate them.
 
 Each parser raises ``InvalidInputError``.
 """

@@ -1,117 +1,65 @@
-"""The Internet access settings of a site pair."""
+"""The Internet access and the QoS of a gateway."""
 
-from collections.abc import Callable
+from typing import Final
 
 from django.conf import settings
-from django.core.exceptions import ValidationError
 from django.db import models
 
-from apps.wan.internet.engine import policy
-from nfvportal.common.errors import InvalidInputError
+from apps.wan.internet.engine.policy import MODES, UNMANAGED
+from apps.wan.internet.settings import INTERNET
+from apps.wan.qos.settings import QOS
+from apps.wan.shared.portal.columns import column
+from apps.wan.uplinks.settings import UPLINKS
+from nfvportal.portal.inventory.models import Device
 
-INTERNET_FIELDS = (
-    "internet_access",
-    "internet_fallback",
-    "internet_balances",
-    "internet_classes",
-    "internet_targets",
-    "internet_inbound",
-    "internet_allows_ssh",
-)
+# A site pair shows these too, for its branch.
+GATEWAY_SETTINGS: Final = {**INTERNET, **QOS, **UPLINKS}
 
 
-def _validate(parse: Callable[[str, object], object], value: object) -> None:
-    try:
-        parse("", value)
-    except InvalidInputError as error:
-        raise ValidationError(error.limit) from error
+class WanSettings(models.Model):
+    """How a gateway uses its uplinks. A gateway without a row is unmanaged, and has no QoS."""
 
-
-def validate_class_modes(value: object) -> None:
-    """Accept a list of traffic classes, each with a mode."""
-    _validate(policy.parse_class_modes, value)
-
-
-def validate_targets(value: object) -> None:
-    """Accept a list of IPv4 addresses."""
-    _validate(policy.parse_targets, value)
-
-
-def validate_inbound(value: object) -> None:
-    """Accept a list of ports and source prefixes."""
-    _validate(policy.parse_inbound, value)
-
-
-class InternetSettings(models.Model):
-    """Fields of ``SitePair``. Saving a pair replaces an empty ``internet_access``."""
-
-    internet_access = models.CharField(
-        "Internet access",
-        max_length=12,
-        blank=True,
-        default="",
-        db_default=policy.UNMANAGED,
-        choices=[
-            (policy.LOCAL, "local break-out"),
-            (policy.HEADQUARTERS, "through the headquarters"),
-            (policy.OFF, "off"),
-            (policy.UNMANAGED, "unmanaged"),
-        ],
-        help_text="Default for a new branch: local if it has Internet links, otherwise unmanaged.",
-    )
-    internet_fallback = models.BooleanField(
-        "local fallback",
-        default=False,
-        db_default=False,
-        help_text="Traffic through the headquarters breaks out locally while none is reachable. That skips the "
-        "headquarters' service chain.",
-    )
-    internet_balances = models.BooleanField(
-        "balance break-out",
-        default=True,
-        db_default=False,
-        help_text="Distribute the hosts over the unmetered providers. Each host keeps one public address.",
-    )
-    internet_classes = models.JSONField(
-        "Internet access by class",
-        default=list,
-        db_default=[],
-        blank=True,
-        validators=[validate_class_modes],
-        help_text='Traffic classes with their own mode, e.g. ["voice=headquarters", "backup=off"].',
-    )
-    internet_targets = models.JSONField(
-        "health check targets",
-        default=list,
-        db_default=[],
-        blank=True,
-        validators=[validate_targets],
-        help_text="IPv4 addresses pinged through each provider. Default: the portal's setting INTERNET_TARGETS.",
-    )
-    internet_inbound = models.JSONField(
-        "inbound exceptions",
-        default=list,
-        db_default=[],
-        blank=True,
-        validators=[validate_inbound],
-        help_text='Gateway ports and source prefixes accepted from providers, e.g. ["tcp:2222", "198.51.100.0/24"].',
-    )
-    internet_allows_ssh = models.BooleanField(
-        "allow SSH from providers",
-        default=False,
-        db_default=False,
-        help_text="Accept TCP port 22 on the branch gateway's Internet uplinks.",
-    )
+    gateway = models.OneToOneField(Device, on_delete=models.CASCADE, related_name="wan_settings")
+    internet_access = column(INTERNET["internet_access"])
+    internet_fallback = column(INTERNET["internet_fallback"])
+    internet_balances = column(INTERNET["internet_balances"])
+    internet_targets = column(INTERNET["internet_targets"])
+    internet_inbound = column(INTERNET["internet_inbound"])
+    internet_allows_ssh = column(INTERNET["internet_allows_ssh"])
+    internet_classes = column(INTERNET["internet_classes"])
+    traffic_classes = column(QOS["traffic_classes"])
+    class_matches = column(QOS["class_matches"])
+    measures_rates = column(UPLINKS["measures_rates"])
 
     class Meta:
-        abstract = True
+        verbose_name = verbose_name_plural = "WAN settings"
+
+    def __str__(self) -> str:
+        return f"WAN settings of {self.gateway}"
+
+    def clean(self) -> None:
+        """Take a form's empty field for an empty list."""
+        for name, setting in GATEWAY_SETTINGS.items():
+            if setting.default == ():
+                setattr(self, name, getattr(self, name) or [])
 
     @property
-    def default_targets(self) -> tuple[str, ...]:
-        """The portal-wide health check targets."""
-        return tuple(settings.INTERNET_TARGETS.split(","))
+    def is_managed(self) -> bool:
+        """Whether the portal decides how the site reaches the Internet."""
+        return self.internet_access in MODES
 
     @property
     def effective_targets(self) -> tuple[str, ...]:
-        """The health check targets that the branch pings."""
-        return tuple(self.internet_targets) or self.default_targets
+        """The health check targets that the gateway pings."""
+        return tuple(self.internet_targets or settings.INTERNET_TARGETS.split(","))
+
+    def matches_of(self, name: str) -> list[str]:
+        """Return the additional matches of a traffic class."""
+        return [item.partition("=")[2] for item in self.class_matches if item.startswith(f"{name}=")]
+
+
+def wan_settings_of(gateway: Device) -> WanSettings:
+    """Return a gateway's settings, or those that apply without a row."""
+    return getattr(gateway, "wan_settings", None) or WanSettings(
+        gateway_id=gateway.pk, internet_access=UNMANAGED
+    )

@@ -1,113 +1,219 @@
-"""Internet access: the default and the checks of a pair's settings, and the gateways' reports on providers."""
+"""Changes to a gateway's WAN settings: directly, or through a site pair that shows those of its branch."""
 
-import re
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any
 
+from django.core.exceptions import ValidationError
 from django.db import transaction
 from django.db.models import Q
 
-from apps.wan.internet.engine.policy import LOCAL, MODES, OFF, UNMANAGED
-from apps.wan.internet.portal.specs import falls_back, is_internet_link, uses_mode
+from apps.wan.forwards.portal.services import forwards_check
+from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, MODES, OFF, UNMANAGED
+from apps.wan.internet.portal.models import GATEWAY_SETTINGS, WanSettings
+from apps.wan.internet.portal.specs import gateway_access, pair_access, uses_mode
+from apps.wan.internet.settings import INTERNET
 from apps.wan.pairs.portal.announcements import announce_pairs
-from apps.wan.pairs.portal.models import (
-    DIRECT_PROBE_INTERVAL_MS,
-    INTERNET_PROBE_INTERVAL_MS,
-    SitePair,
-    WanLink,
-)
-from apps.wan.pairs.portal.reports import known_links, listed_rows
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.routing.portal.services import gateway_check
+from apps.wan.routing.portal.site_routes import with_peers_mark
 from apps.wan.shared.engine.addresses import EVERYWHERE
-from apps.wan.shared.portal.rows import NAME
-from apps.wan.uplinks.engine.provider_health import STATES
-from apps.wan.uplinks.engine.provider_quality import IMPAIRMENTS
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.base.bulk_sql import rows_update
-from nfvportal.portal.events.models import Event
-from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, text
-from nfvportal.portal.inventory.models import Link
-
-_FLAGS: Final = ("is_active", "has_route")
-PROVIDER: Final = Batch(
-    "provider",
-    {
-        "link": text(NAME),
-        "state": text(re.compile("|".join(STATES))),
-        **dict.fromkeys(_FLAGS, lambda value: isinstance(value, bool)),
-    },
-    {
-        "mtu_bytes": count(68, 65_535),
-        "is_sharing": lambda value: isinstance(value, bool),
-        "impairment": text(re.compile("|".join(IMPAIRMENTS))),
-    },
-)
+from nfvportal.portal.audit.journal import current_recorder, recorded
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
 
-def default_probe_interval_ms(links: Sequence[Link]) -> int:
-    """Return the probe interval of a pair with these links that sets none."""
-    return INTERNET_PROBE_INTERVAL_MS if any(map(is_internet_link, links)) else DIRECT_PROBE_INTERVAL_MS
+def settings_fields(settings: WanSettings) -> dict[str, Any]:
+    """Return what users edit, as plain values."""
+    return {name: getattr(settings, name) for name in GATEWAY_SETTINGS}
 
 
-def internet_clean(pair: SitePair, links: Sequence[Link]) -> None:
-    """Fill in a missing mode and probe interval, and reject settings that cannot work. One query for a new pair.
+@recorded("settings")
+def wan_settings_save(*, settings: WanSettings, fields: Mapping[str, Any], actor: Actor) -> WanSettings:
+    """Create or change a gateway's settings; fields that are left out stay.
 
     Raises:
         InvalidInputError: names the field.
     """
-    given: object = pair.probe_interval_ms  # an expression until a new pair has one
-    if not isinstance(given, int | float):
-        pair.probe_interval_ms = default_probe_interval_ms(links)
-    has_uplink = any(map(is_internet_link, links))
-    pairs, gateway = SitePair.objects.order_by(), pair.gateway_a_id
-    if not pair.internet_access and pair.pk:
-        pair.internet_access = (
-            pairs.filter(pk=pair.pk).values_list("internet_access", flat=True).first() or UNMANAGED
+    with validation_reported(settings):
+        before = settings_fields(settings) if settings.pk else None
+        if before and fields.get("gateway", settings.gateway) != settings.gateway:
+            raise InvalidInputError("gateway", "cannot be changed")
+        gateway = settings.gateway = fields.get("gateway") or settings.gateway
+        gateway_check(gateway)
+        _assign(settings, fields)
+        settings.internet_access = settings.internet_access or _default_mode(
+            gateway, gateway.uplinks.exists()
         )
-    if not pair.internet_access:
-        # One more pair must not put a firewall on a gateway that is already in service.
-        is_new = has_uplink and not pairs.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway)).exists()
-        pair.internet_access = LOCAL if is_new else UNMANAGED
-    elif pair.internet_access in MODES:
-        others = pairs.filter(gateway_a=gateway, internet_access__in=MODES).exclude(pk=pair.pk)
-        if other := (others.filter(headquarters_rank=0) if pair.headquarters_rank else others).first():
-            limit = f"site pair {other} already manages Internet access on {pair.gateway_a}; select unmanaged"
-            raise InvalidInputError("internet_access", limit)
-    if pair.headquarters_rank and not has_uplink:
-        shared = Link.objects.filter(wan__pair__gateway_a=gateway, wan__pair__headquarters_rank__gt=0)
-        has_uplink = any(map(is_internet_link, shared.exclude(wan__pair=pair.pk)))
-    if falls_back(pair) and not has_uplink:
-        raise InvalidInputError("internet_fallback", "needs an Internet link (one with a WireGuard tunnel)")
-    if uses_mode(pair, LOCAL) and not has_uplink:
-        field = "internet_access" if pair.internet_access == LOCAL else "internet_classes"
-        raise InvalidInputError(field, "local break-out needs an Internet link (one with a WireGuard tunnel)")
-    if pair.internet_access == OFF and EVERYWHERE[6] in pair.remote_prefixes:
+        fields_clean(settings)
+        settings.save()
+        pairs = list(gateway.pairs_a.order_by("pk"))
+        if pairs and not any(pair.carries_internet for pair in pairs):
+            for pair in _with_alternatives(pairs[0], pairs):
+                pair.carries_internet = True
+        for pair in pairs:
+            pair.settings = settings
+        SitePair.objects.bulk_update(pairs, ["settings", "carries_internet"])
+        _access_check(settings, [pair for pair in pairs if pair.carries_internet], gateway.uplinks.exists())
+        forwards_check(gateway)
+        if before != (after := settings_fields(settings)):
+            action = f"wan.wan_settings_{'update' if before else 'create'}"
+            audit_record(actor=actor, action=action, subject=gateway.name, before=before, after=after)
+            _publish(gateway, pairs)
+    return settings
+
+
+@recorded("settings")
+@transaction.atomic
+def wan_settings_delete(*, settings: WanSettings, actor: Actor) -> None:
+    """Leave a gateway unmanaged and without QoS.
+
+    Raises:
+        InvalidInputError: it is a branch, whose site pairs show these settings.
+    """
+    gateway = settings.gateway
+    if pair := settings.pairs.first():
+        raise InvalidInputError("", f"site pair {pair} uses them; select unmanaged Internet access instead")
+    before = settings_fields(settings)
+    WanSettings.objects.filter(pk=settings.pk).delete()
+    audit_record(
+        actor=actor, action="wan.wan_settings_delete", subject=gateway.name, before=before, after=None
+    )
+    _publish(gateway, [])
+
+
+def branch_settings_save(
+    pair: SitePair, stored: SitePair | None, given: Mapping[str, Any], *, has_tunnel: bool
+) -> None:
+    """Write the settings that a pair shows of its branch, and connect the unsaved pair with them.
+
+    Args:
+        has_tunnel: whether the pair has an Internet link.
+
+    Raises:
+        InvalidInputError: names the field.
+    """
+    gateway, given = pair.gateway_a, dict(given)
+    if stored and stored.gateway_a_id != gateway.pk:
+        given, stored = settings_fields(stored.branch) | given, None
+    found = WanSettings.objects.select_for_update(no_key=True).filter(gateway=gateway).first()
+    others = list(gateway.pairs_a.order_by("pk").exclude(pk=pair.pk))
+    settings = found or WanSettings(gateway=gateway)
+    before = settings_fields(settings)
+    if not given.get("internet_access"):
+        given.pop("internet_access", None)
+    pair.carries_internet, is_shown = _carries_internet(pair, stored, others, given, settings)
+    if found and not stored and (recorder := current_recorder()):
+        recorder.watch([found])  # the record of a new pair has no former values
+    _assign(settings, {name: value for name, value in given.items() if is_shown or name not in INTERNET})
+    settings.internet_access = settings.internet_access or _default_mode(gateway, has_tunnel)
+    try:
+        fields_clean(settings)
+    except ValidationError as error:
+        field, messages = next(iter(error.message_dict.items()))
+        raise InvalidInputError(field, " ".join(messages)) from error
+    if pair.carries_internet:
+        _access_check(settings, [pair], has_tunnel or gateway.uplinks.exists())
+    is_changed = settings_fields(settings) != before
+    if is_changed or not found:
+        settings.save()
+    pair.settings = settings
+    if others and (pair.carries_internet or not found):
+        carriers = _with_alternatives(pair, others) if pair.carries_internet else []
+        for other in others:
+            other.settings, other.carries_internet = settings, other in carriers
+        SitePair.objects.bulk_update(others, ["settings", "carries_internet"])
+    if others or (found and is_changed):
+        _publish(gateway, others)
+
+
+def _carries_internet(
+    pair: SitePair,
+    stored: SitePair | None,
+    others: Sequence[SitePair],
+    given: Mapping[str, Any],
+    settings: WanSettings,
+) -> tuple[bool, bool]:
+    """Return whether a pair carries its branch's Internet traffic, and whether the given Internet settings count."""
+    mode = given.get("internet_access") or (stored.branch.internet_access if stored else "")
+    alternatives = _with_alternatives(pair, others)
+    rival = next((other for other in others if other.carries_internet and other not in alternatives), None)
+    if rival and mode in MODES and settings.is_managed:
+        limit = f"site pair {rival} already manages Internet access on {pair.gateway_a}; select unmanaged"
+        raise InvalidInputError("internet_access", limit)
+    if rival and mode not in MODES:
+        for name in (name for name in INTERNET if isinstance(given.get(name), list) and given[name]):
+            raise InvalidInputError(name, f"is a setting of {pair.gateway_a}; set it on site pair {rival}")
+        return False, False
+    if (
+        stored
+        and not stored.carries_internet
+        and settings.is_managed
+        and mode not in MODES
+        and not alternatives
+    ):
+        return False, False
+    is_joining = bool(alternatives) and not (stored and stored.headquarters_rank)
+    return True, mode in MODES or not is_joining
+
+
+def _with_alternatives(pair: SitePair, pairs: Iterable[SitePair]) -> list[SitePair]:
+    """Return those of a branch's pairs that are this one, or have a rank like it."""
+    return [each for each in pairs if each == pair or (each.headquarters_rank and pair.headquarters_rank)]
+
+
+def _assign(settings: WanSettings, fields: Mapping[str, Any]) -> None:
+    """An empty mode keeps the stored one."""
+    for name in GATEWAY_SETTINGS.keys() & fields.keys():
+        if fields[name] or name != "internet_access":
+            setattr(settings, name, fields[name])
+
+
+def _default_mode(gateway: Device, has_uplink: bool) -> str:
+    """Managed access closes a gateway's ports, so one that is already in service does not get it unasked."""
+    pairs = SitePair.objects.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway))
+    return LOCAL if has_uplink and not pairs.exists() else UNMANAGED
+
+
+def _access_check(settings: WanSettings, pairs: Collection[SitePair], has_uplink: bool) -> None:
+    """Reject settings that cannot work, given the pairs that may carry Internet traffic."""
+    access = gateway_access(settings, pairs)
+
+    def field_of(mode: str) -> str:
+        return "internet_access" if settings.internet_access == mode else "internet_classes"
+
+    if access.uses(HEADQUARTERS) and not pairs:
+        raise InvalidInputError(
+            field_of(HEADQUARTERS), "this site has no headquarters; connect it to one first"
+        )
+    if access.falls_back and not has_uplink:
+        raise InvalidInputError("internet_fallback", "needs an Internet uplink")
+    if access.uses(LOCAL) and not has_uplink:
+        raise InvalidInputError(field_of(LOCAL), "local break-out needs an Internet uplink")
+    if settings.internet_access == OFF and any(EVERYWHERE[6] in pair.remote_prefixes for pair in pairs):
         raise InvalidInputError(
             "internet_access", "remove the remote prefix ::/0 to turn Internet access off"
         )
 
 
-def providers_record(events: Sequence[Event]) -> set[int]:
-    """Store what branch gateways report of their providers, and return the pairs that changed."""
-    reports = [
-        ((event.device_id or 0, row["link"]), row, event.at.timestamp())
-        for event in events
-        for row in listed_rows(PROVIDER, event.data.get("providers"))
-    ]
-    ids = {key: link.id for key, link in known_links(key for key, _, _ in reports).items() if link.is_side_a}
-    changed = set()
-    with transaction.atomic():
-        own = WanLink.objects.filter(pk__in=ids.values()).order_by("pk").select_for_update(no_key=True)
-        links = {link.pk: link for link in own}
-        for key, row, at_s in reports:
-            if (link := links.get(ids.get(key, 0))) is None or at_s < (old := link.provider_report).get(
-                "at_s", 0
-            ):
-                continue
-            new = {name: row.get(name) for name in ("state", *_FLAGS, *PROVIDER.optional)}
-            if any(old.get(name) != value for name, value in new.items()):
-                changed.add(link.pair_id)
-            since_s = old["since_s"] if new["state"] == old.get("state") else at_s
-            link.provider_report = {**new, "since_s": since_s, "at_s": at_s}
-        rows_update(links.values(), ["provider_report"])
-        announce_pairs(SitePair.objects.filter(pk__in=changed).only("pk"))
-    return changed
+def backhaul_end(pairs: Iterable[SitePair]) -> None:
+    """Change the modes of branches that have lost their last headquarters with these deleted pairs.
+
+    What went through it does not break out locally, unless the branch had that as its fallback.
+    """
+    lost = [pair for pair in pairs if uses_mode(pair, HEADQUARTERS)]
+    rest = SitePair.objects.filter(gateway_a__in=[pair.gateway_a_id for pair in lost], carries_internet=True)
+    connected = set(rest.values_list("gateway_a", flat=True))
+    changed = []
+    for access in (pair_access(pair) for pair in lost if pair.gateway_a_id not in connected):
+        modes = {HEADQUARTERS: LOCAL if access.falls_back else OFF}
+        classes = [f"{name}={modes.get(mode, mode)}" for name, mode in access.class_modes.items()]
+        mode = modes.get(access.mode, access.mode)
+        changed.append(WanSettings(pk=access.settings.pk, internet_access=mode, internet_classes=classes))
+    WanSettings.objects.bulk_update(changed, ["internet_access", "internet_classes"])
+
+
+def _publish(gateway: Device, pairs: Collection[SitePair]) -> None:
+    with_peers_mark([gateway.pk])
+    announce_pairs(pairs)

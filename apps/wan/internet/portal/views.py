@@ -1,79 +1,103 @@
-"""The Internet access of a site pair and the state of its providers, on the tab WAN."""
+"""The Internet access and the QoS classes of a site's gateways."""
 
+from collections.abc import Iterable, Iterator
+from copy import copy
+from functools import partial
+from operator import itemgetter
 from typing import Final
+from urllib.parse import urlencode
 
 from django.http import HttpRequest
 
-from apps.wan.events import InternetData, ProviderData
-from apps.wan.internet.portal.selectors import internet_data
-from apps.wan.pairs.portal.mapping import at_work
+from apps.wan.internet.engine.policy import HEADQUARTERS
+from apps.wan.internet.portal.models import WanSettings, wan_settings_of
+from apps.wan.internet.portal.specs import enabled_classes, gateway_access, uses_mode
+from apps.wan.internet.settings import INTERNET
+from apps.wan.lan.portal.selectors import LanStatus
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.pair_choice import edit_action, kernel_lacks
+from apps.wan.pairs.portal.pair_choice import kernel_lacks
+from apps.wan.qos.engine.traffic_classes import TrafficClass
+from apps.wan.shared.portal.columns import setting_rows
+from apps.wan.shared.portal.gateway_panels import numbered_gateways
+from apps.wan.shared.portal.kernel_warnings import gateway_warnings
 from nfvportal.plugins import Cell, SiteBlock
-from nfvportal.portal.inventory.models import DeviceStatus
+from nfvportal.portal.accounts.access import Role, has_role
+from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.overview.site_blocks import table_block
 from nfvportal.portal.web.pages.listing import Column
-from nfvportal.portal.web.pages.tables import Badge, Table, time_html
+from nfvportal.portal.web.pages.tables import Table
+from nfvportal.portal.web.pages.units import percent_text
 
-MODES: Final = {"local": "local break-out", "headquarters": "via headquarters", "off": "off"}
 SUMMARIES: Final = {
-    "local": "Local break-out: hosts use the active provider, with NAT and failover.",
+    "local": "Local break-out: hosts use the active uplinks, with NAT and failover.",
     "headquarters": "Through the headquarters: hosts use its public address.",
-    "off": "Off: hosts reach only the other sites.",
-    "unmanaged": "Unmanaged: the gateway's own routes and firewall apply.",
+    "off": "Off: hosts reach no address on the Internet.",
+    "unmanaged": "Unmanaged: the gateway's own routes and NAT apply, and its own ports are not filtered.",
 }
+COLUMNS: Final = (Column("Setting", cell=itemgetter(0)), Column("Value", cell=itemgetter(1)))
 
 
-def internet_block(request: HttpRequest, pair: SitePair) -> SiteBlock:
-    """Return the policy in force, and the providers."""
-    data, lacks = internet_data(pair), kernel_lacks(pair)
-    is_stale = at_work(pair.gateway_a).status == DeviceStatus.OFFLINE
-    columns = (
-        Column("Uplink", cell=lambda row: Cell(row["link"], detail=row["provider"])),
-        Column("State", cell=lambda row: Badge("stale") if is_stale else _badge(row)),
-        Column("Role", cell=_role),
-        Column("Since", cell=lambda row: row["since_s"] and time_html(row["since_s"])),
-        Column(
-            "Details",
-            cell=lambda row: (
-                f"The gateway is offline. Last state: {row['state']}." if is_stale else row["message"]
+def internet(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
+    """Yield the policy in force at each gateway, and its settings."""
+    for context in numbered_gateways(request, site):
+        gateway, suffix = context["gateway"], context["suffix"]
+        settings, pairs = wan_settings_of(gateway), list(gateway.pairs_a.select_related("settings"))
+        access = gateway_access(settings, pairs)
+        shown = [each for each in INTERNET.values() if each.name != "internet_access" and settings.is_managed]
+        shown = [each for each in shown if pairs or each.name != "internet_fallback"]
+        values = copy(settings)
+        values.internet_targets = settings.effective_targets
+        yield table_block(
+            f"internet{suffix}",
+            f"Internet access{context['of']}",
+            Table(
+                f"internet-settings{suffix}", "Internet settings", COLUMNS, setting_rows(values, shown), ""
             ),
-        ),
-    )
-    warnings = [*lacks.get("internet", ()), *lacks.get("backhaul", ())]
-    if proxy := lacks.get("tcp_proxy"):
-        warnings.append(f"Access through the headquarters uses the TCP proxy. {' '.join(proxy)}")
-    return table_block(
-        "internet",
-        "Internet access",
-        Table(
-            "providers",
-            "Internet providers",
-            columns,
-            data["providers"],
-            "No provider serves local break-out.",
-        ),
-        note=_summary(data),
-        warnings=warnings,
-        actions=edit_action(
-            request, pair, "Edit Internet access", "internet", f"{request.get_full_path()}#internet"
-        ),
-    )
+            note=SUMMARIES[access.mode],
+            warnings=[*gateway_warnings(gateway, settings), *_backhaul_warnings(pairs)],
+            actions=_edit_action(request, gateway, "Edit Internet access", "internet", f"#internet{suffix}"),
+        )
 
 
-def _summary(data: InternetData) -> str:
-    classes = [] if data["mode"] == "unmanaged" else [each.split("=") for each in data["classes"]]
-    exceptions = (f"{name.capitalize()} traffic: {MODES[mode]}." for name, mode in classes)
-    return " ".join([SUMMARIES[data["mode"]], *exceptions])
+def _backhaul_warnings(pairs: Iterable[SitePair]) -> Iterator[str]:
+    for pair in (pair for pair in pairs if uses_mode(pair, HEADQUARTERS)):
+        lacks = kernel_lacks(pair)
+        yield from lacks.get("backhaul", ())
+        if proxy := lacks.get("tcp_proxy"):
+            yield f"Access through the headquarters uses the TCP proxy. {' '.join(proxy)}"
 
 
-def _badge(row: ProviderData) -> Badge:
-    if row["impairment"]:
-        return Badge("degraded", row["impairment"])
-    return Badge("info" if row["state"] == "unverified" else row["state"], row["state"])
+def classes(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
+    """Yield the traffic classes of each managed gateway that is no branch. A branch's are shown by link."""
+    for context in numbered_gateways(request, site):
+        gateway, suffix = context["gateway"], context["suffix"]
+        settings = wan_settings_of(gateway)
+        if not settings.is_managed or gateway.pairs_a.exists():
+            continue
+        columns = (
+            Column("Class", cell=lambda row: Cell(row.name.capitalize(), detail=row.words)),
+            Column("Guaranteed share", cell=lambda row: percent_text(row.share), is_number=True),
+            Column("Matches", cell=partial(_matches, settings)),
+        )
+        empty = "QoS is disabled: a call waits behind the transfers that fill its line."
+        status = LanStatus(gateway)
+        yield table_block(
+            f"uplink-qos{suffix}",
+            f"Traffic classes on the uplinks{context['of']}",
+            Table(f"uplink-classes{suffix}", "Traffic classes", columns, enabled_classes(settings), empty),
+            warnings=[
+                *gateway_warnings(gateway, settings),
+                status.unconfirmed.message if status.unconfirmed else status.error,
+            ],
+            actions=_edit_action(request, gateway, "Edit QoS", "qos", ""),
+        )
 
 
-def _role(row: ProviderData) -> str:
-    if row["state"] == "down" or not row["since_s"]:
-        return ""
-    return "Active" if row["is_active"] else "Backup"
+def _matches(settings: WanSettings, row: TrafficClass) -> str:
+    return ", ".join((*settings.matches_of(row.name), *row.match))
+
+
+def _edit_action(request: HttpRequest, gateway: Device, text: str, part: str, anchor: str) -> list[Cell]:
+    query = urlencode({"part": part, "back": request.get_full_path() + anchor})
+    url = f"/wan/gateways/{gateway.name}/wan-settings/?{query}"
+    return [Cell(text, url)] if has_role(request.user, Role.ADMIN) else []

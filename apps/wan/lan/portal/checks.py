@@ -69,6 +69,8 @@ def network_clean(row: LanNetwork) -> None:
     ends = Q(a__device=gateway, a__name=device) | Q(b__device=gateway, b__name=device)
     if link := Link.objects.filter(ends, wan__isnull=False).first():
         raise InvalidInputError("interface", f"{device} is the uplink of {link.name}; select a LAN port")
+    if gateway.uplinks.filter(interface__name=device).exists():
+        raise InvalidInputError("interface", f"{device} is an Internet uplink; select a LAN port")
     if device == "lo":
         raise InvalidInputError("interface", "must be a LAN port, not the loopback")
     ports_check("interface", gateway, [PortUse(row.interface), PortUse(device)], app="wan")
@@ -82,7 +84,8 @@ def network_clean(row: LanNetwork) -> None:
     branches = VirtualSubnet.objects.filter(prefix_overlaps(row.prefixes), pair__gateway_b=gateway)
     known += [(each, f"site pair {name}") for each, name in branches.values_list("prefix", "pair__name")]
     links = Link.objects.filter(wan__isnull=False)
-    uplinks = gateway.interfaces.filter(Q(pk__in=links.values("a")) | Q(pk__in=links.values("b")))
+    is_linked = Q(pk__in=links.values("a")) | Q(pk__in=links.values("b"))
+    uplinks = gateway.interfaces.filter(is_linked | Q(uplink__isnull=False))
     known += [(values.network_of(each), f"uplink {end.name}") for end in uplinks for each in end.addresses]
     for field, own in zip(("address", "address6"), map(ip_network, row.prefixes), strict=False):
         if clash := next((each for each in known if ip_network(each[0]).overlaps(own)), None):

@@ -10,12 +10,10 @@ from django.shortcuts import redirect
 
 from apps.wan.lan.portal.renumbering import renumberings
 from apps.wan.lan.portal.selectors import LanStatus
-from apps.wan.pairs.portal.services import alternatives_of
-from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.changes.edits import Applied
 from nfvportal.portal.config.changes.forms import SectionForm
 from nfvportal.portal.config.renumbering import carrying_edits
-from nfvportal.portal.config.section import Data, Edit, object_url
+from nfvportal.portal.config.section import Data, Edit
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
 from nfvportal.portal.inventory.models import Device
 
@@ -117,25 +115,3 @@ class GatewayPolicyForm(PolicyForm):
         status = self._status
         values = {"gateway": status.gateway.name, "zone_policy": new}
         return Edit("wan.lan_settings", status.settings.pk, values, {"zone_policy": old})
-
-
-class HeadquartersForm(SectionForm):
-    """A branch's connection to one of its headquarters."""
-
-    def extend(self) -> None:
-        """Offer the removal of one among several."""
-        self.heading = f"Edit the connection to {self.row.gateway_b.site}"
-        self.page_links = [*self.page_links, ("All settings", object_url(self.section.name, self.row.pk))]
-        if self.row.headquarters_rank:
-            self.page_links = [*self.page_links, ("Delete", "?delete")]
-
-    def deletion(self) -> list[Edit]:
-        """Delete the pair with its links."""
-        if not (others := alternatives_of(self.row)):
-            raise InvalidInputError("", f"{self.row.gateway_b} is the only headquarters of this branch")
-        last = [Edit(self.section.name, others[0].pk, {"headquarters_rank": 0})] if len(others) == 1 else []
-        return [
-            *super().deletion(),
-            *(Edit("links", each.link_id, None) for each in self.row.links.all()),
-            *last,
-        ]

@@ -11,11 +11,12 @@ from django.conf import settings
 from django.db import transaction
 from django.utils import timezone
 
+from apps.wan.formats.batches import BatchKind
 from apps.wan.history.portal.models import BlockedName, BusiestHost, DeniedConnection, LanHost
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanReport, LanSettings, UsageHour
 from apps.wan.lan.portal.specs import counts_usage
 from apps.wan.pairs.portal.reports import MAX_AT_S, moment_of
-from apps.wan.shared.portal.rows import DeviceBatches, DeviceRows, device_rows
+from apps.wan.shared.portal.rows import DeviceBatches, DeviceRows, device_rows, of_kind
 from apps.wan.zones.engine.rules import MAX_RULES
 from nfvportal.portal.base.bulk_sql import rows_lock, rows_update
 from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, number, text
@@ -105,29 +106,29 @@ def host_reports_ingest(batches: DeviceBatches) -> None:
     reports = rows_lock(LanReport.objects.only("rule_hits"), {pk for pk, _ in batches})
     counting = counting_gateways(reports.keys())
 
-    def rows(batch: Batch, column: str, allowed: Collection[int]) -> DeviceRows:
-        return device_rows(batch, [each for each in batches if column in each[1] and each[0] in allowed])
+    def rows(batch: Batch, kind: BatchKind, allowed: Collection[int]) -> DeviceRows:
+        return device_rows(batch, [each for each in of_kind(batches, kind) if each[0] in allowed])
 
     sightings = (
         Sighting(pk, row["host_mac"], row["host_address"], moment_of(row["seen_at_s"]))
-        for pk, row in rows(HOSTS, "host_mac", counting)
+        for pk, row in rows(HOSTS, BatchKind.HOSTS, counting)
     )
     hosts_store(list(sightings))
-    _busiest_store(rows(BUSIEST, "busy_host", counting))
-    _hits_add(reports, rows(HITS, "rule_key", reports))
+    _busiest_store(rows(BUSIEST, BatchKind.BUSIEST, counting))
+    _hits_add(reports, rows(HITS, BatchKind.HITS, reports))
     denied = DeniedConnection.objects.bulk_create(
         DeniedConnection(
             gateway_id=pk, first_at=moment_of(row["first_at_s"]), at=moment_of(row["at_s"]), rule=row["denied_by"],
             source=row["source"], destination=row["destination"], service=row["service"], packet_count=row["hit_count"],
         )
-        for pk, row in rows(DENIED, "denied_by", counting)
+        for pk, row in rows(DENIED, BatchKind.DENIED, counting)
     )  # fmt: skip
     blocked = BlockedName.objects.bulk_create(
         BlockedName(
             gateway_id=pk, at=moment_of(row["at_s"]), source=row["source"], destination=row["destination"],
             website=row["website"], reason=row["reason"], query_count=row["hit_count"],
         )
-        for pk, row in rows(BLOCKED, "website", counting)
+        for pk, row in rows(BLOCKED, BatchKind.BLOCKED, counting)
     )  # fmt: skip
     hosts_touch(
         [Sighting(each.gateway_id, "", each.source, each.at) for each in denied]

@@ -235,8 +235,6 @@ class KeptFirewall(models.Model):
     )
     uplinks = models.JSONField(default=list)
     former_networks = models.JSONField(default=list)  # of its branches, oldest first
-    closes_ports = models.BooleanField(default=False)
-    inbound = models.JSONField(default=list)
     subnets = models.JSONField(default=list)
     rejected_prefixes = models.JSONField(default=list)
 

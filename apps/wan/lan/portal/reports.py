@@ -12,6 +12,7 @@ from typing import Any, Final
 from django.db import transaction
 from django.utils import timezone
 
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.lan_spec import MAX_FORWARDS, MAX_HOSTS, MAX_NETWORKS, MAX_TALKERS, Host
 from apps.wan.history.portal.models import LanHost
 from apps.wan.history.portal.samples import LATE_AT_MOST, is_storable
@@ -20,7 +21,7 @@ from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanReport, U
 from apps.wan.lan.portal.selectors import LIVE_WITHIN, talkers_sum
 from apps.wan.pairs.portal.reports import moment_of
 from apps.wan.shared.engine.site_prefixes import containing
-from apps.wan.shared.portal.rows import NAME, DeviceBatches, DeviceRows, rows_of
+from apps.wan.shared.portal.rows import NAME, DeviceBatches, DeviceRows, of_kind, rows_of
 from apps.wan.standby.portal.models import Standby
 from apps.wan.standby.portal.services import with_standbys_mark
 from nfvportal.common.checks import whole_of
@@ -98,12 +99,12 @@ def site_reports_ingest(batches: DeviceBatches) -> None:
     """Take the DHCP leases and the usage of existing gateways, in a constant number of queries."""
     reports = rows_lock(LanReport.objects.only("leases", "leases_at", "usage_at"), {pk for pk, _ in batches})
     counting = counting_gateways(reports.keys())
-    if leases := _recent(LEASES, [each for each in batches if "leases" in each[1]]):
+    if leases := _recent(LEASES, of_kind(batches, BatchKind.LEASES)):
         _leases_store(reports, leases)
         hosts_store(
             list(_leased_hosts([reports[pk] for pk in counting.intersection(pk for pk, _ in leases)]))
         )
-    if usage := _recent(USAGE, [each for each in batches if "leases" not in each[1] and each[0] in counting]):
+    if usage := _recent(USAGE, [each for each in of_kind(batches, BatchKind.USAGE) if each[0] in counting]):
         _usage_store(reports, usage)
 
 

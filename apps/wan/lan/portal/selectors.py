@@ -11,11 +11,12 @@ from django.utils import timezone
 from django.utils.text import capfirst
 
 from apps.wan.formats.lan_spec import HEADQUARTERS
-from apps.wan.internet.engine.policy import LOCAL, MODES
-from apps.wan.internet.portal.specs import effective_mode
+from apps.wan.internet.engine.policy import LOCAL
+from apps.wan.internet.portal.specs import pair_access
 from apps.wan.lan.portal.models import LanNetwork, LanReport, LanSettings, PortForward, UsageHour
 from apps.wan.lan.portal.specs import counts_usage
 from apps.wan.pairs.portal.mapping import at_work
+from apps.wan.pairs.portal.models import CARRIES_INTERNET
 from nfvportal.common.wire import ROLLED_BACK
 from nfvportal.plugins import State
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
@@ -94,8 +95,9 @@ class LanStatus:
         if not self.unconfirmed and all(each["name"] != row.name for each in listed):
             return Status("idle", "inactive", "The target is in no network of this site.")
         found = [self._status(self.report.forwards.get(row.name), "installed")]
-        for pair in self.gateway.pairs_a.filter(internet_access__in=MODES) if row.via == HEADQUARTERS else ():
-            if row.protocol != "tcp" and found[0].state == "up" and effective_mode(pair) == LOCAL:
+        pairs = self.gateway.pairs_a.filter(CARRIES_INTERNET).select_related("settings")
+        for pair in pairs if row.via == HEADQUARTERS else ():
+            if row.protocol != "tcp" and found[0].state == "up" and pair_access(pair).mode == LOCAL:
                 found[0] = found[0]._replace(message=BREAKS_OUT)
             hub = self._hubs.get(pair.gateway_b_id) or self._hubs.setdefault(
                 pair.gateway_b_id, LanStatus(pair.gateway_b)

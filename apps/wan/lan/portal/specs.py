@@ -18,7 +18,6 @@ from apps.wan.formats.lan_spec import (
     Network,
 )
 from apps.wan.formats.pair_spec import PairSpec
-from apps.wan.internet.engine.policy import MODES
 from apps.wan.lan.engine.values import headquarters_prefix, is_proxy_subnet, parse_range
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanReport, LanSettings, PortForward
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet
@@ -135,7 +134,7 @@ class LanSpecs:
             for each in self._forwards.get(pair.gateway_a_id, ()) if spec.side == "b" else ():
                 if (
                     each.via == HEADQUARTERS
-                    and pair.internet_access in MODES
+                    and pair.branch.is_managed
                     and containing(each.target, spec.branch_prefixes)
                 ):
                     relayed[each.pk] = [

@@ -28,6 +28,7 @@ from apps.wan.pairs.portal.models import Drill, LinkLatest, LinkState, SitePair,
 from apps.wan.pairs.portal.quality import POOR_MINUTES, poor_links
 from apps.wan.pairs.portal.selectors import FRESH, SAMPLE_FRESH, is_drilled, pair_data
 from apps.wan.pairs.portal.silent_peers import SilentPeers, silent_peers
+from apps.wan.uplinks.portal.selectors import untunnelled_uplinks, uplink_status
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import AlarmReport, alarms_update
 from nfvportal.portal.events.bulk_reactions import is_storm
@@ -75,7 +76,10 @@ class Cause:
 
 @dataclass(frozen=True, slots=True)
 class Surroundings:
-    """What is read once for many site pairs. ``tested_links`` have had a failover test."""
+    """What is read once for many site pairs. ``tested_links`` have had a failover test.
+
+    ``failed_lines`` are the uplinks of headquarters that have an alarm of their own.
+    """
 
     interfaces: Mapping[int, Sequence[Interface]]
     findings: Findings
@@ -84,6 +88,7 @@ class Surroundings:
     headquarters_in_use: Mapping[int, SitePair]
     poor_links: Mapping[int, float]
     silent_peers: SilentPeers
+    failed_lines: Collection[int]
 
 
 def alarms_compare(pairs: Iterable[SitePair], *, read_at: datetime, checks_settings: bool) -> None:
@@ -162,7 +167,21 @@ def _surroundings(pairs: Collection[SitePair]) -> Surroundings:
         headquarters_in_use(pairs),
         poor_links([row.pk for pair in pairs for row in pair.links.all()]),
         silent_peers(unprobed),
+        _failed_lines(pairs),
     )
+
+
+def _failed_lines(pairs: Iterable[SitePair]) -> set[int]:
+    lines = {row.hub_uplink_id for pair in pairs for row in pair.links.all() if row.hub_uplink_id}
+    statuses = map(uplink_status, untunnelled_uplinks().filter(pk__in=lines))
+    return {each.uplink.pk for each in statuses if each.state == "down"}
+
+
+def _explained(failed: Collection[WanLink], around: Surroundings) -> set[WanLink]:
+    """Return the failed links that get no alarm, because another one names the line that is down."""
+    at_hub = {row for row in failed if row.hub_uplink_id in around.failed_lines}
+    alarmed = {row.uplink_id for row in failed if row not in at_hub and not row.is_spare}
+    return at_hub | {row for row in failed if row.is_spare and row.uplink_id in alarmed}
 
 
 def _report_of(cause: Cause, pair: SitePair) -> AlarmReport:
@@ -208,9 +227,9 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
     if checks_settings and (problem := pair_problem(pair)):
         words = f"{problem}. The gateways keep their previous configuration."
         yield Cause("wan.pair_incomplete", key, pair.name, words)
-    for row, message in provider_faults(pair):
+    for row, message, provider_since_s in provider_faults(pair):
         state = states[row]
-        has_returned = state is not None and state.since.timestamp() > row.provider_report["since_s"]
+        has_returned = state is not None and state.since.timestamp() > provider_since_s
         failure = Cause("wan.provider_down", f"{key}/{row.pk}", row.link.name, message)
         yield replace(failure, providers=_providers([row]), may_be_over=has_returned)
     if problem := proxy_problem(pair, around.interfaces):
@@ -235,9 +254,12 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
     is_forwarding = is_unknown and pair.pk in around.silent_peers.forwarding
     if is_unknown and (offline := offline_fault(pair, is_forwarding=is_forwarding)):
         seen["message"], faults = offline, {}
-    for row in faults.keys() - bad.keys() if seen["state"] == "degraded" else ():  # it has never been up
+    explained = _explained(failed, around)
+    for row in (
+        faults.keys() - bad.keys() - explained if seen["state"] == "degraded" else ()
+    ):  # it has never been up
         yield Cause("wan.link_down", f"{key}/{row.pk}", row.link.name, f"{seen['message']} {faults[row]}")
-    for row in bad.keys() - drilled:
+    for row in bad.keys() - drilled - explained:
         state = bad[row]
         kind, providers = f"wan.link_{state.state}", _providers([row])
         words = f"{seen['message']} {faults.get(row, '')}".strip()
@@ -259,7 +281,7 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
         else:
             yield cause("wan.site_cut_off", providers=() if lost else _providers(down), origins=lost)
     elif is_unknown or (
-        up_count + len(drilled) == 1 and len(states) > 2
+        up_count + len(drilled) == 1 and len(states.keys() - explained) > 2
     ):  # of two, the one that is down says it
         yield cause("wan.failover_off")
 

@@ -5,8 +5,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from apps.wan.internet.portal.models import GATEWAY_SETTINGS
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.lan.portal.services import lan_save
+from apps.wan.pairs.portal.lines import other_lines, spares_add
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.services import Subnet, capacity_check, pair_save
 from apps.wan.shared.engine.addresses import of_version
@@ -83,7 +85,7 @@ def branch_add(
         networks: prefixes of the branch, better one for each uplink: hosts then use all links at once.
         remote_networks: prefixes that the branch reaches at the headquarters.
         lan: the fields of its first LAN network, with which ``networks`` may be empty.
-        settings: further fields of the site pair.
+        settings: further fields of the site pair, and of the gateway's WAN settings.
 
     Raises:
         InvalidInputError: a field breaks a limit; nothing is kept.
@@ -124,6 +126,9 @@ def _branch_create(
         raise InvalidInputError("links", f"{twice[0]} is listed twice")
     try:
         links = [_link(gateway, number, uplink, ports, actor) for number, uplink in enumerate(uplinks, 1)]
+        tunnels = [link for link in links if link.tunnel_port]
+        lines = {end: other_lines(end) for end in {link.b for link in tunnels}}
+        links += [spare for link in tunnels for spare in spares_add(link, lines[link.b], ports, actor)]
     except InvalidInputError as error:
         raise InvalidInputError("links", str(error)) from error
     if lan:
@@ -135,11 +140,11 @@ def _branch_create(
         gateway_a=gateway,
         gateway_b=headquarters,
         remote_prefixes=list(remote_networks),
-        **(settings or {}),
+        **{name: value for name, value in (settings or {}).items() if name not in GATEWAY_SETTINGS},
     )
     defaults = {*of_version(4, networks)[:1], *of_version(6, networks)[:1]}
     subnets = [Subnet(number, prefix, prefix in defaults) for number, prefix in enumerate(networks, 1)]
-    return pair_save(pair=pair, links=links, subnets=subnets, actor=actor)
+    return pair_save(pair=pair, links=links, subnets=subnets, settings=settings, actor=actor)
 
 
 def branches_add(

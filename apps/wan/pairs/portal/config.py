@@ -11,13 +11,15 @@ from rest_framework import serializers
 
 from apps.wan.formats.pair_spec import MAX_SUBNETS
 from apps.wan.gateway.portal.specs import described_pairs
-from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL
-from apps.wan.internet.portal.specs import uses_mode
+from apps.wan.internet.engine.policy import HEADQUARTERS
+from apps.wan.internet.portal.models import GATEWAY_SETTINGS
+from apps.wan.internet.portal.specs import pair_access, uses_mode
 from apps.wan.pairs.portal.default_subnets import defaults_choose
-from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.models import PAIR_SETTINGS, SitePair
 from apps.wan.pairs.portal.serializers import SitePairSerializer, StandbySerializer
-from apps.wan.pairs.portal.services import pair_delete, pair_fields, pair_fields_save
+from apps.wan.pairs.portal.services import alternatives_of, pair_delete, pair_fields, pair_fields_save
 from apps.wan.shared.portal import form_rows as rows
+from apps.wan.shared.portal.columns import steps_of
 from apps.wan.shared.portal.gateway_section import GatewaySection
 from apps.wan.shared.portal.kernel_warnings import enabling_warnings, pair_needs
 from apps.wan.standby.portal.models import Standby
@@ -31,7 +33,6 @@ from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.inventory.guided_form import port_input
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
-from nfvportal.portal.web.pages.widgets import ListField
 
 MAX_INDEX = 255
 ROUTER_IDS = range(128, 256)
@@ -47,7 +48,12 @@ class SitePairs(Section):
     site_paths = ("gateway_a__site", "gateway_b__site")
     by_site = "read"
     bulk_path = "gateway_a__site"
-    individual = ("virtual_subnets", "class_avoids", "headquarters_rank", "name_servers")
+    individual = (
+        "virtual_subnets",
+        "headquarters_rank",
+        "name_servers",
+        *(name for name, each in PAIR_SETTINGS.items() if each.is_individual),
+    )
     manual = "wan/options.md"
     fixed = ("gateway_a", "gateway_b", "links")
     labels = {"gateway_a": "Branch gateway", "gateway_b": "Headquarters gateway"}
@@ -56,34 +62,7 @@ class SitePairs(Section):
             "Routes",
             ["name", *fixed, "remote_prefixes", "headquarters_rank", "name_servers", "virtual_subnets"],
         ),
-        Step(
-            "Internet",
-            [
-                "internet_access",
-                "internet_fallback",
-                "internet_balances",
-                "internet_targets",
-                "internet_inbound",
-                "internet_allows_ssh",
-                "internet_classes",
-            ],
-        ),
-        Step("QoS", ["traffic_classes", "call_copies", "class_limits", "class_matches", "class_avoids"]),
-        Step(
-            "Bonding",
-            [
-                "measures_rates",
-                "spreads_flows",
-                "has_tcp_proxy",
-                "proxies_ipv6",
-                "tcp_bypass",
-                "has_disjoint_paths",
-            ],
-        ),
-        Step(
-            "Failover", ["probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"]
-        ),
-        Step("Monitoring", ["has_fast_samples"]),
+        *steps_of({**GATEWAY_SETTINGS, **PAIR_SETTINGS}.values()),
     )
     effects = "apps.wan.shared.portal.effects:ended_connections"
     effect_fields = ("internet_access", "internet_classes")
@@ -130,10 +109,8 @@ class SitePairs(Section):
         return schema
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
-        """Return rows for the lists, and show the default targets."""
-        targets = ListField(help_text="IPv4 addresses pinged through each provider.")
-        targets.widget.attrs["placeholder"] = f"Default: {', '.join(SitePair().default_targets)}"
-        return {**rows.pair_rows(data.get("links", ())), "internet_targets": targets}
+        """Return rows for the lists."""
+        return rows.pair_rows(data.get("links", ()))
 
     def page_of(self, row: SitePair) -> str:
         """Return the branch's page."""
@@ -141,9 +118,12 @@ class SitePairs(Section):
 
     def dependents(self, row: SitePair) -> Iterator[str]:
         """Name the connection, and its reservations."""
-        yield f"{row.gateway_a} loses its tunnels and routes to {row.gateway_b}. Its firewall stays."
-        if any(uses_mode(row, mode) for mode in (LOCAL, HEADQUARTERS)):
-            yield "If this is its last site pair, its hosts lose Internet access, and its port forwards stop."
+        yield f"{row.gateway_a} loses its tunnels and routes to {row.gateway_b}. Its uplinks, networks and rules stay."
+        if uses_mode(row, HEADQUARTERS) and not alternatives_of(row):
+            outcome = "breaks out locally" if pair_access(row).falls_back else "is turned off"
+            yield f"Its Internet traffic through the headquarters {outcome}."
+        if row.carries_internet and row.gateway_a.port_forwards.filter(via=HEADQUARTERS).exists():
+            yield "Its port forwards at this headquarters stop."
         yield from (
             f"The bandwidth reservation {each.name} ends."
             for each in row.reservations.filter(released_at=None)

@@ -30,14 +30,12 @@ def links_remember(*, rows: Iterable[WanLink]) -> None:
         FormerLink.objects.update_or_create(pk=row.pk, defaults=values)
 
 
-def links_join(*, pair: SitePair, links: Sequence[Link]) -> list[WanLink]:
-    """Add links to a pair; one that was at the site before goes on with its history."""
+def links_joining(*, pair: SitePair, links: Sequence[Link]) -> list[WanLink]:
+    """Return unsaved rows for links that join a pair; one that was at the site before goes on with its history."""
     if not links:
         return []
     former = FormerLink.objects.filter(site=pair.gateway_a.site_id, name__in=[link.name for link in links])
     numbers = dict(former.order_by("left_at").values_list("name", "pk"))
     used = set(WanLink.objects.order_by().filter(pk__in=numbers.values()).values_list("pk", flat=True))
     free = {name: number for name, number in numbers.items() if number not in used}
-    return WanLink.objects.bulk_create(
-        WanLink(pk=free.get(link.name), pair=pair, link=link) for link in links
-    )
+    return [WanLink(pk=free.get(link.name), pair=pair, link=link) for link in links]

@@ -1,26 +1,21 @@
 """Adds a backup headquarters to a branch."""
 
 from collections.abc import Sequence
-from typing import Final
 
 from apps.wan.gateway.portal.specs import interfaces_of, proxy_addresses
 from apps.wan.internet.portal.specs import is_internet_link
-from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.lines import other_lines, spares_add
+from apps.wan.pairs.portal.mapping import end_at
+from apps.wan.pairs.portal.models import PAIR_SETTINGS, SitePair
 from apps.wan.pairs.portal.services import alternatives_of, pair_save
 from apps.wan.routing.portal.models import GatewayRouting
 from apps.wan.routing.portal.services import routing_save
+from apps.wan.uplinks.portal.models import PROVIDER_FIELDS
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.bulk import bulk_changes
 from nfvportal.portal.inventory.models import Interface, Link
 from nfvportal.portal.inventory.selectors import free_tunnel_ports
 from nfvportal.portal.inventory.services import Actor, entity_save
-
-_COPIED: Final = (
-    *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
-    *("tcp_bypass", "traffic_classes", "class_matches", "class_limits", "call_copies", "has_disjoint_paths"),
-    *("has_tcp_proxy", "has_fast_samples", "measures_rates", "spreads_flows", "proxies_ipv6"),
-)
-_COPIED_OF_LINKS: Final = ("kind", "capacity_bps", "upload_bps", "provider", "cost_per_gb", "monthly_gb")
 
 
 def headquarters_add(
@@ -40,7 +35,7 @@ def headquarters_add(
         raise InvalidInputError(
             "endpoint", f"{branch} already has a site pair with {hub}; give that one a rank"
         )
-    uplinks = [row.link for row in first.links.all() if is_internet_link(row.link)]
+    uplinks = [row.link for row in first.links.all() if is_internet_link(row.link) and not row.is_spare]
     if not uplinks:
         raise InvalidInputError(
             "", f"site pair {first} has no Internet link; add the backup's site pair under Settings"
@@ -49,17 +44,18 @@ def headquarters_add(
         first.headquarters_rank = first.headquarters_rank or 1
         first = pair_save(pair=first, actor=actor)
         _routing_copy(first, endpoint, actor)
-        links = {}
-        for old, port in zip(uplinks, free_tunnel_ports(), strict=False):
-            near = old.a if old.a.device_id == branch.pk else old.b
+        ports, links, spares = free_tunnel_ports(), {}, []
+        for old in uplinks:
             link = Link(
                 name=f"{old.name}-{hub.site.name}",
-                a=near,
+                kind=old.kind,
+                a=end_at(old, branch.pk),
                 b=endpoint,
-                tunnel_port=port,
-                **{name: getattr(old, name) for name in _COPIED_OF_LINKS},
+                tunnel_port=next(ports),
+                **{name: getattr(old, name) for name in PROVIDER_FIELDS},
             )
             links[old.name] = entity_save(entity=link, actor=actor)
+            spares += spares_add(link, other_lines(endpoint), ports, actor)
         avoids = (item.partition("=") for item in first.class_avoids)
         pair = SitePair(
             name=f"{first.name}-{hub.site.name}".replace(".", "-"),
@@ -68,11 +64,11 @@ def headquarters_add(
             remote_prefixes=list(remote_prefixes),
             headquarters_rank=1 + max(each.headquarters_rank for each in (first, *alternatives_of(first))),
             class_avoids=[f"{name}={links[link].name}" for name, _, link in avoids if link in links],
-            **{name: getattr(first, name) for name in _COPIED},
+            **{name: getattr(first, name) for name, each in PAIR_SETTINGS.items() if not each.is_individual},
         )
         pair.has_tcp_proxy = pair.has_tcp_proxy and _can_proxy(pair, first)
         try:
-            return pair_save(pair=pair, links=list(links.values()), actor=actor)
+            return pair_save(pair=pair, links=[*links.values(), *spares], actor=actor)
         except InvalidInputError as error:
             if not error.field.endswith(".prefix"):
                 raise

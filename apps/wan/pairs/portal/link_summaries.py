@@ -74,7 +74,7 @@ def link_summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
     return summaries
 
 
-def site_faults(sites: QuerySet[Site]) -> dict[int, str]:
+def link_faults(sites: QuerySet[Site]) -> dict[int, str]:
     """Return the worst impaired link of each branch, and of each headquarters that has one in every site pair."""
     at_sites = WanLink.objects.filter(Q(pair__gateway_a__site__in=sites) | Q(pair__gateway_b__site__in=sites))
     suspects = at_sites.filter(

@@ -6,7 +6,7 @@ from apps.wan.pairs.engine.map_planner import LinkWeight, Usable, plan_home, pla
 from apps.wan.pairs.engine.probe_pace import idle_interval_s
 from apps.wan.pairs.portal.models import LinkState, SitePair, VirtualSubnet, WanLink
 from apps.wan.shared.engine.addresses import version_of
-from nfvportal.portal.inventory.models import Device, Link
+from nfvportal.portal.inventory.models import Device, Interface, Link
 
 # What is worse wins where two gateways disagree.
 _RANK = {"up": 0, "pausing": 1, "lossy": 2, "unknown": 3, "hold_down": 4, "down": 5}
@@ -46,13 +46,16 @@ def home_of(subnets: Iterable[VirtualSubnet], links: Iterable[WanLink]) -> dict[
 
 
 def drained_of(links: Iterable[WanLink]) -> frozenset[str]:
-    """Return the names of the drained links."""
-    return frozenset(row.link.name for row in links if row.drain)
+    """Return the names of the drained and the spare links."""
+    return frozenset(row.link.name for row in links if row.is_reserve)
 
 
 def is_in_service(link: WanLink) -> bool:
-    """Whether a link can take more traffic: it is up, possibly with stalls, and not drained."""
-    return not link.drain and worst_state_name(row.state for row in link.states.all()) in ("up", "pausing")
+    """Whether a link can take more traffic: it is up, possibly with stalls, and neither drained nor spare."""
+    return not link.is_reserve and worst_state_name(row.state for row in link.states.all()) in (
+        "up",
+        "pausing",
+    )
 
 
 def undrained_home_of(subnets: Iterable[VirtualSubnet], links: Collection[WanLink]) -> dict[int, str]:
@@ -60,7 +63,7 @@ def undrained_home_of(subnets: Iterable[VirtualSubnet], links: Collection[WanLin
     home, drained = home_of(subnets, links), drained_of(links)
     if not drained:
         return home
-    others = [row.link for row in links if not row.drain]
+    others = [row.link for row in links if not row.is_reserve]
     substitutes = {link.name for link in [link for link in others if link.monthly_gb is None] or others}
     moved = [index for index, name in home.items() if name in drained]
     return {**home, **plan_map(moved, weights_of(links), substitutes, home, home).mapping}
@@ -79,7 +82,7 @@ def planned_map(pair: SitePair) -> dict[str, str]:
     worst = {row.link.name: worst_state(row.states.all()) for row in links}
     words = {name: state.state if state else "unknown" for name, state in worst.items()}
     pausing = frozenset(name for name, word in words.items() if word == "pausing")
-    in_service = {row.link.name: words[row.link.name] for row in links if not row.drain}
+    in_service = {row.link.name: words[row.link.name] for row in links if not row.is_reserve}
     if {"up", "unknown", "pausing"}.intersection(in_service.values()):
         words = in_service
     usable = Usable(_links_usable(words, is_default=False), _links_usable(words, is_default=True), pausing)
@@ -141,3 +144,8 @@ def mapping_to_json(mapping: Mapping[int, str]) -> dict[str, str]:
 def mapping_from_json(mapping: Mapping[str, str]) -> dict[int, str]:
     """Return a map as the planner takes it."""
     return {int(index): link for index, link in mapping.items()}
+
+
+def end_at(link: Link, device_id: int) -> Interface:
+    """Return the end of a link at one of its devices."""
+    return link.a if link.a.device_id == device_id else link.b

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
+from typing import Final
 
 from django.contrib.postgres.indexes import GistIndex, OpClass
 from django.core.exceptions import ValidationError
@@ -10,24 +11,26 @@ from django.db import models
 from django.db.models.functions import Cast, Now
 
 from apps.wan.bonding.portal.models import BondingSettings
+from apps.wan.bonding.settings import BONDING
 from apps.wan.formats.pair_spec import MAX_RANK
-from apps.wan.internet.portal.models import InternetSettings
-from apps.wan.qos.engine.traffic_classes import SWITCHES
+from apps.wan.internet.engine.policy import MODES, UNMANAGED
+from apps.wan.internet.portal.models import WanSettings
+from apps.wan.pairs.settings import FAILOVER
+from apps.wan.qos.settings import QOS, STEERING
+from apps.wan.shared.portal.columns import column
 from apps.wan.shared.portal.validators import (
-    validate_avoids,
-    validate_classes,
-    validate_limits,
-    validate_matches,
     validate_name_servers,
     validate_prefix,
     validate_prefixes,
 )
 from apps.wan.standby.portal.models import Standby
+from apps.wan.uplinks.portal.models import Uplink
+from apps.wan.uplinks.settings import UPLINKS
 from nfvportal.portal.inventory.models import Device, Link, Site
 
-DIRECT_PROBE_INTERVAL_MS = 10
-# The jitter of Internet paths causes false failovers at the interval that suits leased lines.
-INTERNET_PROBE_INTERVAL_MS = 50
+PAIR_SETTINGS: Final = {**STEERING, **BONDING, **FAILOVER}
+# The pairs of branches with managed Internet access that may carry it.
+CARRIES_INTERNET: Final = models.Q(carries_internet=True, settings__internet_access__in=MODES)
 PREFIX_AS_INET = Cast("prefix", models.GenericIPAddressField())
 
 
@@ -46,7 +49,7 @@ def prefix_overlaps(prefixes: Iterable[str]) -> models.Q:
     return models.Q(*overlaps, _connector=models.Q.OR)
 
 
-class SitePair(InternetSettings, BondingSettings):
+class SitePair(BondingSettings):
     """Two gateways and the WAN links between them.
 
     Virtual subnets are on side ``a`` (the branch); ``remote_prefixes`` lie behind side ``b``.
@@ -79,86 +82,27 @@ class SitePair(InternetSettings, BondingSettings):
         blank=True,
         validators=[MaxValueValidator(MAX_RANK)],
         help_text="1 for a branch's first headquarters, 2 for its backup. Such pairs share their virtual subnets and "
-        "Internet settings. 0: this pair has no alternative.",
+        "Internet traffic. 0: this pair has no alternative.",
     )
-    probe_interval_ms = models.FloatField(
-        "probe interval (ms)",
-        blank=True,
-        db_default=DIRECT_PROBE_INTERVAL_MS,  # saving a pair chooses the default by its links
-        validators=[MinValueValidator(1), MaxValueValidator(1000)],
-        help_text=f"Default: {INTERNET_PROBE_INTERVAL_MS} with an Internet link, otherwise {DIRECT_PROBE_INTERVAL_MS}. "
-        "Raised automatically on gateways with many links.",
+    # Those of ``gateway_a``; see ``branch``.
+    settings = models.ForeignKey(
+        WanSettings, null=True, on_delete=models.SET_NULL, related_name="pairs", editable=False
     )
-    probe_multiplier = models.PositiveIntegerField(
-        "detect multiplier",
-        default=3,
-        validators=[MinValueValidator(2), MaxValueValidator(50)],
-        help_text="A link fails after this many probe intervals without a probe.",
-    )
-    probe_port = models.PositiveIntegerField(
-        default=3784,
-        validators=[MinValueValidator(1), MaxValueValidator(65535)],
-        help_text="UDP port of the probes, and TCP port of the proxy.",
-    )
+    # Whether the branch's Internet traffic and port forwards may use this headquarters: its first, or a ranked one.
+    carries_internet = models.BooleanField(default=False, db_default=False, editable=False)
+    # Saving a pair chooses the default by its links.
+    probe_interval_ms = column(FAILOVER["probe_interval_ms"], default=models.NOT_PROVIDED, blank=True)
+    probe_multiplier = column(FAILOVER["probe_multiplier"])
+    probe_port = column(FAILOVER["probe_port"])
     probe_key_sealed = models.TextField(editable=False)
-    hold_base_s = models.FloatField(
-        "initial hold-down (s)", default=1, validators=[MinValueValidator(0), MaxValueValidator(600)]
-    )
-    hold_max_s = models.FloatField(
-        "maximum hold-down (s)", default=60, validators=[MinValueValidator(0), MaxValueValidator(3600)]
-    )
-    has_fast_samples = models.BooleanField(
-        "always send fast samples",
-        default=False,
-        db_default=False,
-        help_text="Also while the site is not watched and has no incident. Uses up to 3.5 GB of traffic a month.",
-    )
-
-    traffic_classes = models.JSONField(
-        "QoS classes",
-        default=list,
-        blank=True,
-        validators=[validate_classes],
-        help_text=f'Enabled classes, from {", ".join(SWITCHES)}, e.g. ["voice", "backup"].',
-    )
-    class_matches = models.JSONField(
-        "additional class matches",
-        default=list,
-        blank=True,
-        validators=[validate_matches],
-        help_text='Added to the built-in ports and DSCP values, e.g. ["voice=udp:5004-5010", "backup=10.20.0.7/32", '
-        '"interactive=name:erp.example.com"].',
-    )
-
-    class_avoids = models.JSONField(
-        "last-resort links",
-        default=list,
-        blank=True,
-        validators=[validate_avoids],
-        help_text='A class uses such a link only if no other works, e.g. ["backup=lte", "other=lte"].',
-    )
-    class_limits = models.JSONField(
-        "link thresholds",
-        default=list,
-        blank=True,
-        validators=[validate_limits],
-        help_text='Maximum RTT, loss, price or monthly metered volume, e.g. ["voice=150ms", "voice=1%", '
-        '"bulk=0.5/GB", "backup=20GB"]. A link beyond a threshold becomes a last resort.',
-    )
+    hold_base_s = column(FAILOVER["hold_base_s"])
+    hold_max_s = column(FAILOVER["hold_max_s"])
+    has_fast_samples = column(FAILOVER["has_fast_samples"])
+    call_copies = column(STEERING["call_copies"])
+    class_limits = column(STEERING["class_limits"])
+    class_avoids = column(STEERING["class_avoids"])
     # ``class=link`` -> why the link does not keep the limits of the class now.
     shortfalls = models.JSONField(default=dict, blank=True, editable=False)
-    call_copies = models.CharField(
-        "voice packet duplication",
-        max_length=8,
-        default="doubtful",
-        blank=True,
-        choices=[
-            ("never", "never"),
-            ("doubtful", "while the link is degraded"),
-            ("always", "always"),
-        ],
-        help_text="Send each voice packet over two links. The other gateway drops the duplicate.",
-    )
     name_servers = models.JSONField(
         "DHCP name servers",
         default=list,
@@ -204,9 +148,16 @@ class SitePair(InternetSettings, BondingSettings):
                     {field: f"{device.name} needs the role wan.gateway; assign it in the inventory"}
                 )
 
-    def matches_of(self, name: str) -> list[str]:
-        """Return what belongs to a class of traffic besides the usual."""
-        return [item.partition("=")[2] for item in self.class_matches if item.startswith(f"{name}=")]
+    @property
+    def branch(self) -> WanSettings:
+        """The settings of the branch's gateway, as this pair shows them. Select ``settings`` with the pair.
+
+        Unless it carries Internet traffic, its Internet access is unmanaged and has the defaults.
+        """
+        if self.settings and self.carries_internet:
+            return self.settings
+        shared = {name: getattr(self.settings, name) for name in (*QOS, *UPLINKS)} if self.settings else {}
+        return WanSettings(gateway_id=self.gateway_a_id, internet_access=UNMANAGED, **shared)
 
     def avoids_of(self, name: str) -> list[str]:
         """Return the links that a class of traffic uses only when needed."""
@@ -227,8 +178,16 @@ class WanLink(models.Model):
     )
     # ``events.DrainData`` while the link is drained.
     drain = models.JSONField(null=True, blank=True, editable=False)
-    # The branch gateway's last report on the link's Internet provider; see ``internet/portal/services.py``.
-    provider_report = models.JSONField(default=dict, db_default={}, blank=True, editable=False)
+    # Below an Internet link, the uplinks of the branch and, if it has them, of the headquarters.
+    uplink = models.ForeignKey(
+        Uplink, null=True, on_delete=models.SET_NULL, related_name="tunnels", editable=False
+    )
+    hub_uplink = models.ForeignKey(
+        Uplink, null=True, on_delete=models.SET_NULL, related_name="served_tunnels", editable=False
+    )
+    # Another link of the pair leads from the same uplink to a better line of the headquarters. So this one is used
+    # like a drained link, or the two would book that uplink's bandwidth twice.
+    is_spare = models.BooleanField(default=False, db_default=False, editable=False)
     # When a gateway first said that it works. Until then it is being set up, and cannot fail.
     first_up_at = models.DateTimeField(null=True, blank=True, editable=False)
     # Of its newest ``MeasuredRate``.
@@ -241,6 +200,11 @@ class WanLink(models.Model):
 
     def __str__(self) -> str:
         return f"site pair {self.pair.name} ({self.link.name})"
+
+    @property
+    def is_reserve(self) -> bool:
+        """Whether it carries traffic only while no other link can."""
+        return self.is_spare or bool(self.drain)
 
 
 class DrillState(models.TextChoices):
@@ -296,7 +260,9 @@ class ClassMonth(models.Model):
 class FormerLink(models.Model):
     """What reports need of a link that was taken out of its site pair, or went with it.
 
-    Its number is that of the ``WanLink``, which its hours keep; put back at the same site, the link gets it again.
+    A removed uplink has its ``history_number``, no pair, and its own site as headquarters.
+    Otherwise its number is that of the ``WanLink``, which its hours keep.
+    Put back at the same site, the link gets it again.
     ``failures`` are from when to when, in epoch seconds.
     """
 

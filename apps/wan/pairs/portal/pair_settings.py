@@ -1,5 +1,7 @@
 """The settings of a site pair, on the tab WAN."""
 
+from typing import Final
+
 from django.http import HttpRequest
 
 from apps.wan.bonding.portal.selectors import bonding_hints
@@ -7,11 +9,25 @@ from apps.wan.diagnostics.portal.selectors import findings_of
 from apps.wan.events import ProxyData
 from apps.wan.gateway.portal.specs import link_counts, probe_interval_ms
 from apps.wan.pairs.portal.faults import proxy_warnings
-from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.models import PAIR_SETTINGS, SitePair
 from apps.wan.pairs.portal.pair_choice import edit_action, kernel_lacks
 from apps.wan.pairs.portal.selectors import map_get, proxy_data, subflow_list
+from apps.wan.qos.settings import STEERING
+from apps.wan.shared.portal.columns import setting_rows
+from apps.wan.uplinks.settings import UPLINKS
 from nfvportal.plugins import SiteBlock
 from nfvportal.portal.web.pages.tables import Button, cell_html
+
+# The page has its own words for these, or shows them on the tab Traffic.
+EXPLAINED: Final = {
+    "has_tcp_proxy",
+    "has_disjoint_paths",
+    "probe_interval_ms",
+    "probe_multiplier",
+    "hold_base_s",
+    "hold_max_s",
+    *STEERING,
+}
 
 
 def settings_block(request: HttpRequest, pair: SitePair) -> SiteBlock:
@@ -27,6 +43,8 @@ def settings_block(request: HttpRequest, pair: SitePair) -> SiteBlock:
         ],
         "interval_ms": interval_ms,
         "detection_ms": interval_ms * pair.probe_multiplier,
+        "rows": setting_rows(pair, (each for each in PAIR_SETTINGS.values() if each.name not in EXPLAINED)),
+        "measuring": setting_rows(pair.branch, UPLINKS.values()),
         "bonding_hints": bonding_hints(pair),
         "proxy_state": _proxy_state(proxy_data(pair)),
         "proxy_switch": _switch(pair, "has_tcp_proxy", "TCP proxy"),

@@ -57,9 +57,9 @@ _EXCUSE: Final = """
     UPDATE wan_peerloss o SET is_excused = true FROM wan_sitepair p, inventory_device d
     WHERE o.ended_at IS NULL AND o.is_branch AND NOT o.is_excused AND p.id = o.pair_id AND d.id = p.gateway_a_id
       AND d.status = 'online' AND d.last_seen_at > greatest(o.began_at, d.status_since) + interval '25 s'
-      AND EXISTS (SELECT FROM wan_wanlink WHERE pair_id = p.id AND provider_report ->> 'state' = 'up'
-                  AND (provider_report ->> 'since_s')::float8 < date_part('epoch', d.last_seen_at) - 25
-                  AND (provider_report ->> 'at_s')::float8 > date_part('epoch', o.began_at))
+      AND EXISTS (SELECT FROM wan_uplink WHERE gateway_id = p.gateway_a_id AND report ->> 'state' = 'up'
+                  AND (report ->> 'since_s')::float8 < date_part('epoch', d.last_seen_at) - 25
+                  AND (report ->> 'at_s')::float8 > date_part('epoch', o.began_at))
 """
 # Once its summaries have arrived, they show until when a branch that restarted had been running.
 _TRIM: Final = f"""

@@ -3,11 +3,10 @@
 from collections.abc import Iterator
 from typing import Final
 
-from apps.wan.internet.portal.services import default_probe_interval_ms
-from apps.wan.internet.portal.specs import falls_back
+from apps.wan.internet.portal.specs import pair_access
 from apps.wan.lan.portal.models import LanReport
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import alternatives_of
+from apps.wan.pairs.portal.services import alternatives_of, default_probe_interval_ms
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data
 from nfvportal.portal.config.upgrade.values import History, SafeValue
@@ -26,7 +25,7 @@ def of_pair(pair: SitePair, stored: Data, history: History) -> Iterator[SafeValu
     is_too_fast = pair.probe_interval_ms == _FORMER_INTERVAL_MS != interval_ms
     if is_too_fast and not history.was_chosen("probe_interval_ms"):
         yield SafeValue({"probe_interval_ms": interval_ms})
-    if pair.internet_fallback and not history.was_chosen(
+    if pair.branch.internet_fallback and not history.was_chosen(
         "internet_fallback", preselected=_is_from_branch_form(pair), default=False
     ):
         yield from _without_fallback(pair)
@@ -42,7 +41,7 @@ def _without_fallback(pair: SitePair) -> Iterator[SafeValue]:
     others, off = alternatives_of(pair), {"internet_fallback": False}
     if any(other.pk < pair.pk for other in others):
         return  # it has copied the setting from the branch's first pair, and follows that
-    if not falls_back(pair):
+    if not pair_access(pair).falls_back:
         yield SafeValue(off)  # it would take effect unasked with another mode
         return
     chained = _sites_with_chains()

@@ -73,7 +73,9 @@ PROXY_FRESH = timedelta(seconds=30)  # it tells at least every ten
 
 def wan_link_list() -> QuerySet[WanLink]:
     """Return all WAN links with what their data needs."""
-    return WanLink.objects.select_related("link", "pair", "latest").prefetch_related("states", "tunnel_ends")
+    return WanLink.objects.select_related("link", "pair__settings", "uplink", "latest").prefetch_related(
+        "states", "tunnel_ends"
+    )
 
 
 def link_data(row: WanLink, faults: dict[str, str]) -> LinkData:
@@ -84,8 +86,8 @@ def link_data(row: WanLink, faults: dict[str, str]) -> LinkData:
         {
             "provider": row.link.provider,
             "capacity_bps": row.link.capacity_bps,
-            "measured_down_bps": row.measured_down_bps if row.pair.measures_rates else None,
-            "measured_up_bps": row.measured_up_bps if row.pair.measures_rates else None,
+            "measured_down_bps": row.measured_down_bps if row.pair.branch.measures_rates else None,
+            "measured_up_bps": row.measured_up_bps if row.pair.branch.measures_rates else None,
             "delay_ms": row.link.delay_ms,
             "metering": _metering_data(row.link),
             "drain": row.drain,
@@ -117,18 +119,19 @@ def link_state_data(row: WanLink) -> LinkData:
         ),
         "since_s": state.since.timestamp() if state else None,
         "mtu_bytes": min((each.mtu_bytes for each in row.states.all() if each.mtu_bytes), default=None),
-        "tunnel": _tunnel_data(row),
+        "tunnel": _tunnel_data(row, name),
     }
 
 
-def _tunnel_data(row: WanLink) -> TunnelData | None:
+def _tunnel_data(row: WanLink, state: str) -> TunnelData | None:
     if row.link.tunnel_port is None or row.link.is_trusted:
         return None
     ends = {end.device_id: end for end in row.tunnel_ends.all()}
     headquarters = ends.get(row.pair.gateway_b_id)
     moments = [end.handshake_at.timestamp() for end in ends.values() if end.handshake_at]
     return {
-        "is_up": len(ends) == 2 and all(end.is_up for end in ends.values()),
+        # A handshake counts for three minutes, so the probes know of a failure sooner.
+        "is_up": len(ends) == 2 and all(end.is_up for end in ends.values()) and state != "down",
         "endpoint": headquarters.endpoint if headquarters else "",
         "handshake_at_s": max(moments, default=None),
     }
@@ -227,6 +230,8 @@ def site_addresses(gateway: Device) -> list[str]:
             if interface.pk in ends or any(address.ip in ip_network(prefix) for prefix in prefixes):
                 place = interface.pk in ends, address.version, interface.name, str(address.network)
                 found.setdefault(place, f"{interface.name}={address}")
+    if not prefixes and (network := gateway.lan_networks.first()):
+        found[False, 4, network.device, ""] = f"{network.device}={network.address}"
     return [found[place] for place in sorted(found)]
 
 
@@ -443,8 +448,8 @@ def class_list(pair: SitePair) -> list[ClassData]:
         {
             "name": each.name,
             "description": each.words,
-            "match": [*pair.matches_of(each.name), *each.match],
-            "is_on": each.name in pair.traffic_classes,
+            "match": [*pair.branch.matches_of(each.name), *each.match],
+            "is_on": each.name in pair.branch.traffic_classes,
             "copies": pair.call_copies if each.name == VOICE else "never",
             "dropped_count": sum(rate["dropped_count"] for key, rate in told.items() if key[2] == each.name),
             "links": [

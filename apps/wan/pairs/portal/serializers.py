@@ -6,11 +6,12 @@ from rest_framework import serializers
 
 from apps.wan.events import LINK_STATES
 from apps.wan.formats.pair_spec import MAX_DRILL_S
+from apps.wan.internet.portal.models import GATEWAY_SETTINGS, WanSettings
 from apps.wan.internet.portal.selectors import provider_data
 from apps.wan.pairs.portal.default_subnets import defaults_choose
 from apps.wan.pairs.portal.models import Drill, FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
 from apps.wan.pairs.portal.selectors import active_faults, drill_data, failover_data, link_data, map_data
-from apps.wan.pairs.portal.services import EDITABLE, pair_fields
+from apps.wan.pairs.portal.services import OWN_FIELDS, pair_fields
 from apps.wan.standby.portal.models import Standby
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
@@ -125,7 +126,10 @@ class VirtualSubnetSerializer(SubnetSerializer):
 
 
 class SitePairSerializer(StrictModelSerializer):
-    """A site pair. ``gateway_a`` is at the branch, ``gateway_b`` at the headquarters; links are given by name."""
+    """A site pair. ``gateway_a`` is at the branch, ``gateway_b`` at the headquarters; links are given by name.
+
+    Its Internet access, its QoS classes and ``measures_rates`` are the WAN settings of ``gateway_a``.
+    """
 
     gateway_a = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
     gateway_b = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
@@ -139,7 +143,8 @@ class SitePairSerializer(StrictModelSerializer):
 
     class Meta:
         model = SitePair
-        fields = ("id", *EDITABLE, "links", "virtual_subnets")
+        shown_model = WanSettings
+        fields = ("id", *OWN_FIELDS, *GATEWAY_SETTINGS, "links", "virtual_subnets")
 
     def validate_virtual_subnets(self, given: list[dict[str, Any]]) -> list[dict[str, Any]]:
         """Give a new pair its default subnets."""

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from django.db import IntegrityError, connection, transaction
 from django.db.models import Model, Q
@@ -13,6 +13,7 @@ from apps.wan.firewall.portal.services import (
     firewalls_keep,
     former_networks_keep,
     other_branches_mark,
+    tunnel_ends,
     uplinks_keep,
 )
 from apps.wan.formats.gateway_spec import MAX_PAIRS
@@ -23,18 +24,20 @@ from apps.wan.gateway.portal.specs import (
     link_counts,
     probe_interval_ms,
 )
-from apps.wan.internet.engine.policy import MODES
-from apps.wan.internet.portal.models import INTERNET_FIELDS
-from apps.wan.internet.portal.services import internet_clean
+from apps.wan.internet.portal.models import GATEWAY_SETTINGS
+from apps.wan.internet.portal.services import backhaul_end, branch_settings_save, settings_fields
+from apps.wan.internet.portal.specs import is_internet_link
 from apps.wan.pairs.portal.announcements import announce_pair, announce_removed
-from apps.wan.pairs.portal.former_links import links_join, links_remember
+from apps.wan.pairs.portal.former_links import links_joining, links_remember
 from apps.wan.pairs.portal.maps import map_follow
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.pairs.portal.probe_keys import new_probe_key
 from apps.wan.pairs.portal.subnets import Subnet as Subnet
 from apps.wan.pairs.portal.subnets import subnets_check, subnets_of, with_automatic
+from apps.wan.pairs.settings import DIRECT_PROBE_INTERVAL_MS, INTERNET_PROBE_INTERVAL_MS
 from apps.wan.routing.portal.site_routes import policy_users_mark, site_routes_refresh
 from apps.wan.standby.portal.services import with_standbys_mark
+from apps.wan.uplinks.portal.services import tunnels_place
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.probe_codec import MAX_LINKS
 from nfvportal.plugins import PortUse
@@ -47,13 +50,9 @@ from nfvportal.portal.inventory.ports import ports_check
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 from nfvportal.portal.inventory.site_networks import denials_checked
 
-EDITABLE = (
-    *("name", "gateway_a", "gateway_b", "remote_prefixes", "headquarters_rank"),
-    *("probe_interval_ms", "probe_multiplier", "probe_port", "hold_base_s", "hold_max_s"),
-    *("has_tcp_proxy", "tcp_bypass", "traffic_classes", "class_matches", "class_avoids", "call_copies"),
-    *("class_limits", "name_servers", "has_disjoint_paths", "has_fast_samples"),
-    *("measures_rates", "spreads_flows", "proxies_ipv6"),
-    *INTERNET_FIELDS,
+# The pair's own columns that users edit.
+OWN_FIELDS: Final = tuple(
+    each.name for each in SitePair._meta.fields if each.editable and not each.primary_key
 )
 
 
@@ -63,6 +62,7 @@ def pair_save(
     pair: SitePair,
     links: Sequence[Link] | None = None,
     subnets: Sequence[Subnet] | None = None,
+    settings: Mapping[str, Any] | None = None,
     actor: Actor,
 ) -> SitePair:
     """Create or change a site pair.
@@ -70,13 +70,14 @@ def pair_save(
     Args:
         links: all that it shall have; of one that is missing only reports still know. ``None``: they stay as they are.
         subnets: likewise, apart from the automatic ones.
+        settings: new values of the branch's WAN settings.
 
     Raises:
         InvalidInputError: names the field, e.g. ``links[1]`` or ``virtual_subnets[0].prefix``.
     """
     with validation_reported(pair):
         others, is_new = alternatives_of(pair, is_locked=True), pair.pk is None
-        saved = _pair_save(pair, links, subnets, others, actor)
+        saved = _pair_save(pair, links, subnets, settings or {}, others, actor)
         for other in others:
             _follow(other, saved, actor)
         if pair.headquarters_rank or not is_new:
@@ -98,6 +99,7 @@ def _pair_save(
     pair: SitePair,
     links: Sequence[Link] | None,
     subnets: Sequence[Subnet] | None,
+    settings: Mapping[str, Any],
     others: Sequence[SitePair],
     actor: Actor,
 ) -> SitePair:
@@ -117,7 +119,7 @@ def _pair_save(
         each.prefix for each in stored.subnets.all()
     }
     with denials_checked([pair.gateway_a_id] if is_renumbered else []):
-        _row_save(pair, stored, links, subnets)
+        _row_save(pair, stored, links, subnets, settings)
         _parts_save(pair, stored, links, subnets)
     saved = described_pairs().get(pk=pair.pk)
     after = pair_fields(saved)
@@ -160,12 +162,9 @@ def _networks(pair: SitePair) -> set[tuple[int, str]]:
 
 
 def _join(pair: SitePair, subnets: Sequence[Subnet], other: SitePair) -> Sequence[Subnet]:
-    """Give a pair that gets its rank what it omits of the branch's shared settings; return its subnets."""
+    """Return the subnets of a pair that gets its rank: those of the branch's other headquarters."""
     if len(alternatives_of(pair)) >= MAX_RANK:
         raise InvalidInputError("headquarters_rank", f"a branch can have at most {MAX_RANK} headquarters")
-    if pair.internet_access not in MODES:
-        for name in INTERNET_FIELDS:
-            setattr(pair, name, getattr(other, name))
     shared = [replace(each, home=None) for each in subnets_of(other)]
     if subnets and {each.prefix for each in subnets} != {each.prefix for each in shared}:
         raise InvalidInputError("virtual_subnets", f"must be empty, or equal those of site pair {other}")
@@ -174,26 +173,31 @@ def _join(pair: SitePair, subnets: Sequence[Subnet], other: SitePair) -> Sequenc
 
 @recorded("other")
 def _follow(other: SitePair, saved: SitePair, actor: Actor) -> None:
-    """Give another headquarters of the branch the Internet settings and subnets of a pair."""
-    for name in INTERNET_FIELDS:
-        setattr(other, name, getattr(saved, name))
+    """Give another headquarters of the branch the subnets of a pair."""
     homes = {each.prefix: each.home for each in subnets_of(other)}
     subnets = [replace(each, home=homes.get(each.prefix)) for each in subnets_of(saved)]
     try:
-        _pair_save(other, None, subnets, (), actor)
+        _pair_save(other, None, subnets, {}, (), actor)
     except InvalidInputError as error:
         raise InvalidInputError(error.field, f"{error.limit} (at site pair {other})") from error
 
 
 def _row_save(
-    pair: SitePair, stored: SitePair | None, links: Sequence[Link], subnets: Sequence[Subnet]
+    pair: SitePair,
+    stored: SitePair | None,
+    links: Sequence[Link],
+    subnets: Sequence[Subnet],
+    settings: Mapping[str, Any],
 ) -> None:
-    """Check a pair with its links and subnets, and save its own row."""
+    """Check a pair with its links and subnets, and save its own row and its branch's settings."""
+    given: object = pair.probe_interval_ms  # an expression until a new pair has one
+    if not isinstance(given, int | float):
+        pair.probe_interval_ms = default_probe_interval_ms(links)
     try:
         links_check(pair, links)
         subnets_check(pair, subnets, links)
         avoids_check(pair, links)
-        internet_clean(pair, links)
+        branch_settings_save(pair, stored, settings, has_tunnel=any(map(is_internet_link, links)))
     except InvalidInputError:
         pair.validate_unique()  # of a pair that is added twice, the name says more than its links
         raise
@@ -202,7 +206,7 @@ def _row_save(
         if (gateway := getattr(pair, field)).pk not in held:
             capacity_check(field, gateway)
     if stored:
-        pair.save(update_fields=EDITABLE)
+        pair.save(update_fields=[*OWN_FIELDS, "settings", "carries_internet"])
         return
     pair.pk = _free_number()
     try:
@@ -210,6 +214,11 @@ def _row_save(
     except IntegrityError:
         pair.pk = None
         raise
+
+
+def default_probe_interval_ms(links: Sequence[Link]) -> int:
+    """Return the probe interval of a pair with these links that sets none."""
+    return INTERNET_PROBE_INTERVAL_MS if any(map(is_internet_link, links)) else DIRECT_PROBE_INTERVAL_MS
 
 
 def capacity_check(field: str, gateway: Device, added_count: int = 1) -> None:
@@ -247,16 +256,17 @@ def _free_number() -> int:
 
 def pair_fields_save(*, entity: SitePair, fields: Mapping[str, Any], actor: Actor) -> SitePair:
     """Give a site pair checked values of its REST shape and save it; what is left out stays. See ``pair_save``."""
-    for name in EDITABLE & fields.keys():
+    for name in fields.keys() & OWN_FIELDS:
         setattr(entity, name, fields[name])
     subnets = fields.get("virtual_subnets")
     if subnets is not None:
         subnets = [Subnet(**{**row, "home": row.get("home", {}).get("link")}) for row in subnets]
-    return pair_save(pair=entity, links=fields.get("links"), subnets=subnets, actor=actor)
+    settings = {name: value for name, value in fields.items() if name in GATEWAY_SETTINGS}
+    return pair_save(pair=entity, links=fields.get("links"), subnets=subnets, settings=settings, actor=actor)
 
 
 def pair_delete(*, pair: SitePair, actor: Actor) -> None:
-    """Delete a site pair; its gateways keep only their firewall. Reports keep what its links were like."""
+    """Delete a site pair; its gateways keep their uplinks and settings. Reports keep what its links were like."""
     with transaction.atomic():
         links_remember(rows=pair.links.all())
         pairs_delete(pairs=[pair], actor=actor)
@@ -277,6 +287,7 @@ def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
     networks = [each for pair in pairs for each in _networks(pair)]
     former_networks_keep(networks)
     SitePair.objects.filter(pk__in=[pair.pk for pair in pairs]).delete()
+    backhaul_end(pairs)
     defer(other_branches_mark, networks)
     defer(_affected_mark, ends)
     defer(site_routes_refresh, [end.gateway_id for end in ends])
@@ -284,7 +295,7 @@ def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
 
 def pair_fields(pair: SitePair) -> dict[str, Any]:
     """Return what people edit of a row of ``described_pairs``, as plain values."""
-    fields = {name: getattr(pair, name) for name in EDITABLE}
+    fields = {name: getattr(pair, name) for name in OWN_FIELDS} | settings_fields(pair.branch)
     return {
         **{name: str(value) if isinstance(value, Model) else value for name, value in fields.items()},
         "links": [row.link.name for row in pair.links.all()],
@@ -341,11 +352,14 @@ def _parts_save(
     rows = {row.link: row for row in stored.links.all()} if stored else {}
     if gone := [row.pk for link, row in rows.items() if link not in links]:
         links_remember(rows=WanLink.objects.filter(pk__in=gone))
-        uplinks_keep(link for link in rows if link not in links)
+        uplinks_keep(tunnel_ends(link for link in rows if link not in links))
         WanLink.objects.filter(pk__in=gone).delete()
-    rows |= {
-        row.link: row for row in links_join(pair=pair, links=[link for link in links if link not in rows])
-    }
+    former = [row.uplink_id for row in rows.values()]
+    kept = [row for link, row in rows.items() if link in links]
+    added = links_joining(pair=pair, links=[link for link in links if link not in rows])
+    tunnels_place(pair, [*kept, *added], former)
+    WanLink.objects.bulk_update(kept if added or gone else [], ["uplink", "hub_uplink", "is_spare"])
+    rows |= {row.link: row for row in WanLink.objects.bulk_create(added)}
     if stored:
         pair.subnets.exclude(index__in=[subnet.index for subnet in subnets]).delete()
     VirtualSubnet.objects.bulk_create(

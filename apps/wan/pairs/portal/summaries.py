@@ -20,11 +20,13 @@ from apps.wan.pairs.portal.mapping import state_rank
 from apps.wan.pairs.portal.models import LinkState, MapEpoch, SitePair, WanLink
 from apps.wan.pairs.portal.selectors import FRESH, busier_bps, pairs_of
 from apps.wan.standby.portal.models import Standby
+from apps.wan.uplinks.portal.selectors import statuses_by_gateway, untunnelled_uplinks
 from nfvportal.portal.inventory.models import Device
 
 # Name -> description; each name begins with ``nfvportal_``.
 METRICS: Final = {
-    "site_up": "1 if at least one link of the site pair works; absent until its gateways have enrolled",
+    "site_up": "1 if at least one link of the site pair works or, with an empty `pair`, an uplink of a site that "
+    "is no branch; absent until its gateways have enrolled",
     "link_up": "1 if both gateways receive probes over the link",
     "link_capacity_bytes_per_second": "Bandwidth configured in the inventory",
     "link_received_bytes_per_second": "Traffic received by the branch",
@@ -162,7 +164,7 @@ def list_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[st
 
 
 def wan_metrics() -> Iterator[Metric]:
-    """Return links and sites for Prometheus, without pending pairs and old measurements. Three queries."""
+    """Return links and sites for Prometheus, without pending pairs and old measurements. Four queries."""
     labels = ("site", "pair", "link", "provider")
     families = {
         name: GaugeMetricFamily(f"nfvportal_{name}", text, labels=labels[: 2 if name == "site_up" else 4])
@@ -179,6 +181,13 @@ def wan_metrics() -> Iterator[Metric]:
             for name, value in _link_metrics(link, fresh_after).items():
                 if value is not None:
                     families[name].add_metric((site, pair, link.name, link.provider), value)
+    single = statuses_by_gateway(untunnelled_uplinks().filter(gateway__pairs_a=None))
+    sites: dict[str, bool] = {}
+    for gateway, own in single.items():
+        if any(each.works for each in own) or all(each.state == "down" for each in own):
+            sites[gateway.site.name] = sites.get(gateway.site.name, False) or any(each.works for each in own)
+    for name, is_up in sites.items():
+        families["site_up"].add_metric((name, ""), is_up)
     yield from families.values()
 
 

@@ -4,17 +4,18 @@ import time
 from typing import Any, Final
 
 from django.contrib.auth.models import User
-from django.db.models import Count, Exists, OuterRef, Q
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 
 from apps.wan.bonding.portal.host_specs import host_files
-from apps.wan.gateway.portal.site_forms import BranchForm, BranchTableForm, FirstSiteForm
+from apps.wan.gateway.portal.site_forms import BranchForm, BranchTableForm, OfficeSiteForm
 from apps.wan.pairs.portal.branch_import import branch_import_start
+from apps.wan.pairs.portal.lines import headquarters_offered
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.pair_lines import STATES, lines_verdict, pair_lines
 from apps.wan.pairs.portal.selectors import pairs_of
 from apps.wan.shared.portal.host_addresses import pair_url
+from apps.wan.uplinks.portal.views import sites_table
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role, role_required, within_sites
 from nfvportal.portal.accounts.drafts import page_form
@@ -24,8 +25,6 @@ from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 
 # A longer table of branches is imported by a job.
 MAX_BRANCHES_AT_ONCE: Final = 20
-# As headquarters; the gateways of branches come last.
-MAX_GATEWAYS_OFFERED: Final = 200
 COLUMNS: Final = (
     Column("Site pair", "name", lambda line: line.pair["name"]),
     Column("State", "state", "rank"),
@@ -38,7 +37,7 @@ CHOICES: Final = (Choice("State", "state", "state", STATES),)
 
 @role_required(Role.VIEWER, by_site=True)
 def pair_list(request: HttpRequest) -> HttpResponse:
-    """Show how many site pairs are in which state, and one page of them, worst first."""
+    """Show the uplinks of single sites and headquarters, and one page of site pairs, worst first."""
     lines = pair_lines(pairs_of(request.user), time.time())
     state, summary = lines_verdict(lines)
     listing = listing_of(request, lines, COLUMNS, find_in=["text"], choices=CHOICES)
@@ -47,19 +46,15 @@ def pair_list(request: HttpRequest) -> HttpResponse:
     urls = {name: pair_url(request.user, name, (branch, hub)) for name, branch, hub in ends}
     rows = [(line, urls.get(line.pair["name"], "")) for line in listing.page]
     shown = {"listing": listing, "rows": rows, "total": len(lines), "state": state, "summary": summary}
-    return render(request, "wan/index.html", shown)
+    return render(request, "wan/index.html", {**shown, "uplinks": sites_table(request.user)})
 
 
 @role_required(Role.ADMIN)
 def site_add(request: HttpRequest) -> HttpResponse:
-    """Add a site by one form, and show the line that makes a machine its gateway. The first is the headquarters."""
-    joined = Device.objects.filter(roles__contains=["wan.gateway"]).exclude(interfaces=None)
-    is_branch = Exists(SitePair.objects.filter(gateway_a=OuterRef("pk")))
-    counted = joined.filter(standby_for=None).annotate(branch_count=Count("pairs_b"))
-    ranked = counted.filter(Q(branch_count__gt=0) | ~is_branch).order_by("-branch_count", "name")
-    gateways = list(ranked[:MAX_GATEWAYS_OFFERED])
-    is_first = not gateways or "headquarters" in request.GET
-    kind = FirstSiteForm if is_first else BranchForm
+    """Add a site by one form, and show the line that makes a machine its gateway."""
+    gateways = headquarters_offered()
+    is_first = not gateways or "standalone" in request.GET
+    kind = OfficeSiteForm if is_first else BranchForm
     is_table = "table" in request.POST or bool(request.POST.get("kept"))
     many = BranchTableForm(request.POST, request.FILES) if is_table else BranchTableForm()
     form = page_form(request, lambda data: kind(gateways, None if many.is_bound else data))
@@ -78,7 +73,12 @@ def site_add(request: HttpRequest) -> HttpResponse:
         return render(request, "wan/sites_added.html", {"lines": lines})
     elif request.method == "POST" and form.is_valid() and (added := form.save(request.user)):
         gateway, page, code = added
-        shown = {"gateway": gateway, "page": page, "join_line": join_line(portal_url(request), code)}
+        shown: dict[str, Any] = {
+            "gateway": gateway,
+            "page": page,
+            "join_line": join_line(portal_url(request), code),
+        }
+        shown["needs_setup"] = is_first and not gateway.uplinks.exists()
         return render(request, "wan/site_added.html", shown)
     return render(
         request,

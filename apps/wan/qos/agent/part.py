@@ -5,17 +5,20 @@ import logging
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.qos.agent.duplication import PacketDuplication
 from apps.wan.qos.agent.queues import ClassQueues
 from apps.wan.qos.agent.steering import ClassSteering
 from apps.wan.shared.agent.exits import exit_of
 from apps.wan.shared.agent.learned_names import LearnedNames
 from apps.wan.shared.agent.part import GatewayState, Part
-from apps.wan.shared.agent.queue_layout import class_id, lanes_of
+from apps.wan.shared.agent.queue_layout import Lane, LinkLane, class_id, lanes_of, uplink_lanes
+from apps.wan.shared.agent.uplinks import managed_branches
 from nfvportal.agent.role import RoleContext
 from nfvportal.datapath.linux.queues import MAJOR
 from nfvportal.datapath.linux.trace_records import Trace
@@ -35,12 +38,20 @@ class NamesPart(Part):
     async def reconcile(self) -> None:
         """Offer the running pairs with the addresses that are known so far, and the links beyond their thresholds."""
         state = self.state
-        pairs = self._names.reconcile(state.running)
+        learned = self._names.watch(
+            [*state.settings.classes, *(each for pair in state.running for each in pair.classes)]
+        )
+        state.own_classes = tuple(learned[each] for each in state.settings.classes)
+        has_addresses = any(before is not now for before, now in learned.items())
+        pairs = [
+            replace(pair, classes=tuple(learned[each] for each in pair.classes)) if has_addresses else pair
+            for pair in state.running
+        ]
         state.classified = [with_avoided(pair, state.feedback.get(pair.number, {})) for pair in pairs]
 
     async def close(self) -> None:
         """Stop listening."""
-        self._names.reconcile([])
+        self._names.watch(())
 
     withdraw = close
 
@@ -59,14 +70,14 @@ class _ClassPart(Part):
         ]
 
     async def reconcile(self) -> None:
-        is_used = bool(self.users())
+        is_used = bool(self.users()) or self.serves_site()
         if is_used or not self._is_removed:
             self._is_removed = False
             await asyncio.to_thread(self._install, self.state.classified)
             self._is_removed = not is_used
 
     async def withdraw(self) -> None:
-        self._is_removed = False
+        self._is_removed, self.state.own_classes = False, ()
         await asyncio.to_thread(self._install, [])
 
     def _install(self, pairs: Sequence[PairSpec]) -> None:
@@ -116,20 +127,43 @@ class QueuesPart(_ClassPart):
     def explain(self, trace: Trace) -> Mapping[str, object]:
         """Return the queue that a packet's priority selects; a reservation's has no class."""
         found, number = exit_of(self.state, trace), trace.priority - MAJOR
-        if found is None or trace.verdict != "forwarded":
+        if trace.verdict != "forwarded":
             return {}
-        for lane in lanes_of(self.state.classified):
-            if (lane.pair.number, lane.link.name) == (found[0].number, found[1].name):
-                names = {lane.class_number(at): each.name for at, each in enumerate(lane.classes)}
-                names |= {lane.reserved(each.slot): "" for each in lane.pair.reservations}
-                if number in names:
-                    place = {"pair": lane.pair.name, "link": lane.link.name, "id": class_id(number)}
-                    return {"queue": {"class": names[number], **place}}
+        lanes = [lane for lane in self._own_lanes(self.state.classified) if lane.line.name == trace.interface]
+        lanes += [
+            lane for lane in lanes_of(self.state.classified) if found and lane.line.name == found[1].name
+        ]
+        for lane in lanes:
+            names = {lane.class_number(at): each.name for at, each in enumerate(lane.classes)}
+            names |= {lane.reserved(each.slot): "" for each in lane.reservations}
+            if number in names:
+                pair = lane.pair.name if isinstance(lane, LinkLane) else ""
+                place = {"pair": pair, "link": lane.line.name, "id": class_id(number)}
+                return {"queue": {"class": names[number], **place}}
         return {}
+
+    def serves_site(self) -> bool:
+        """Whether the gateway's uplinks have classes."""
+        return bool(self.state.own_classes)
 
     async def close(self) -> None:
         """Close the socket."""
         await asyncio.wrap_future(self._reshaping.submit(self.queues.close))
+
+    def _shared(self) -> dict[str, UplinkSpec]:
+        """Return link -> the uplink whose other traffic counts for it."""
+        own = {each.name: each for each in self.state.own_uplinks}
+        return {link: own[name] for link, name in self.state.uplinks.links.items() if name in own}
+
+    def _own_lanes(self, pairs: Sequence[PairSpec]) -> list[Lane]:
+        state = self.state
+        taken = {lane.uplink for lane in lanes_of(managed_branches(pairs), self._shared())}
+        free = [
+            each
+            for each in state.settings.uplinks
+            if each not in taken and each.name in state.uplinks.networks
+        ]
+        return uplink_lanes(free, state.own_classes)
 
     def _reshape_soon(self, number: int) -> None:
         self._changed.add(number)
@@ -144,8 +178,8 @@ class QueuesPart(_ClassPart):
 
     def _install(self, pairs: Sequence[PairSpec]) -> None:
         try:
-            self.queues.reconcile(pairs, self.state.round_trips_ms, self.state.uplinks.links)
+            self.queues.reconcile(pairs, self.state.round_trips_ms, self._shared(), self._own_lanes(pairs))
         finally:
             if rows := [asdict(rate) for rate in self.queues.rates()]:
                 columns = {name: [row[name] for row in rows] for name in rows[0]}
-                self.context.sample({"at_s": [round(time.time(), 3)] * len(rows), **columns})
+                self.sampler(BatchKind.CLASSES)({"at_s": [round(time.time(), 3)] * len(rows), **columns})

@@ -11,10 +11,10 @@ from typing import Final
 
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.shared.agent.nft import matches_of, place_of, reservation_matches
-from apps.wan.shared.agent.queue_layout import Lane, class_id
+from apps.wan.shared.agent.queue_layout import Lane, LinkLane, class_id
 from apps.wan.shared.engine.addresses import version_of
 from nfvportal.datapath.linux.icmp import HAS_MAGIC
-from nfvportal.datapath.linux.nftables import FAMILIES, chain
+from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed
 from nfvportal.datapath.linux.numbers import CLASS_QUEUEING, QUEUE_EGRESS, QUEUE_INGRESS
 
 TABLE: Final = "nfvportal_wan_classes"
@@ -31,7 +31,7 @@ _LINK_PROTOCOLS: Final = (
 
 
 def rules_text(lanes: Sequence[Lane], pairs: Collection[PairSpec], portal: Servers = ()) -> str:
-    """Return the tables for the lanes of all site pairs of a gateway."""
+    """Return the tables for all lanes of a gateway."""
     sending = [lane for lane in lanes if not lane.is_download]
     lines = [line for version in FAMILIES for line in _classification(sending, version, portal)]
     if shared := [lane for lane in lanes if lane.uplink]:
@@ -55,8 +55,11 @@ def _portal_bypass(portal: Servers, ends: str, versions: Collection[int] = FAMIL
 
 def _classification(lanes: Sequence[Lane], version: int, portal: Servers) -> Iterator[str]:
     """Yield the table for packets that leave. Site pairs with the same classes share their rules."""
-    tunnelled = [lane for lane in lanes if lane.link.peer_of(version)]
-    lanes = [lane for lane in lanes if lane.uplink or lane.link.peer_of(version)]
+    linked = [lane for lane in lanes if isinstance(lane, LinkLane)]
+    tunnelled = [lane for lane in linked if lane.line.peer_of(version)]
+    lanes = [
+        lane for lane in lanes if lane.uplink or (isinstance(lane, LinkLane) and lane.line.peer_of(version))
+    ]
     if not lanes:
         return
     numbers = {classes: at for at, classes in enumerate(dict.fromkeys(lane.classes for lane in lanes))}
@@ -65,12 +68,12 @@ def _classification(lanes: Sequence[Lane], version: int, portal: Servers) -> Ite
         names = [f"{number}_{at}" for at in range(len(classes))]
         for at, name in enumerate(names):
             rules = [
-                f'oifname "{lane.uplink}" meta priority set {class_id(lane.class_number(at))}'
+                f'oifname "{lane.uplink.name}" meta priority set {class_id(lane.class_number(at))}'
                 for lane in lanes
                 if lane.uplink and lane.classes == classes
             ]
             if queues := ", ".join(
-                f"{place_of(lane.link, version)} : {class_id(lane.class_number(at))}"
+                f"{place_of(lane.line, version)} : {class_id(lane.class_number(at))}"
                 for lane in tunnelled
                 if lane.classes == classes
             ):
@@ -90,43 +93,45 @@ def _classification(lanes: Sequence[Lane], version: int, portal: Servers) -> Ite
             *(f"goto class_{name}" for each, name in named if not each.match),
         )
     places = ", ".join(
-        f"{place_of(lane.link, version)} : goto sort_{numbers[lane.classes]}" for lane in tunnelled
+        f"{place_of(lane.line, version)} : goto sort_{numbers[lane.classes]}" for lane in tunnelled
     )
-    ports = ", ".join(sorted({str(lane.pair.probe_port) for lane in lanes}))
+    ports = ", ".join(sorted({str(lane.pair.probe_port) for lane in linked}))
     yield chain(
         "leave",
         CLASS_QUEUEING,
-        *(f'oifname "{lane.uplink}" goto sort_{numbers[lane.classes]}' for lane in lanes if lane.uplink),
-        f"{FAMILIES[version]} dscp cs6 udp dport {{ {ports} }} accept",
+        *(f'oifname "{lane.uplink.name}" goto sort_{numbers[lane.classes]}' for lane in lanes if lane.uplink),
+        ports and f"{FAMILIES[version]} dscp cs6 udp dport {{ {ports} }} accept",
         places and f"oifname . rt nexthop vmap {{ {places} }}",
     )
     yield "}"
 
 
 def _redirections(lane: Lane, pairs: Collection[PairSpec], portal: Servers) -> Iterator[tuple[str, str]]:
-    """Yield interface and chain for the tunnel of a shared lane, and for its uplink."""
+    """Yield interface and chain for the uplink of a lane, and for its tunnel."""
+    assert lane.uplink
     hook, redirect = QUEUE_INGRESS if lane.is_download else QUEUE_EGRESS, f'fwd to "{lane.device}"'
-    inside = [f"ip dscp cs6 udp dport {lane.pair.probe_port} accept"]
-    outside = [f"{each} accept" for each in (*_encrypted(lane, pairs), *_LINK_PROTOCOLS, _IS_MEASUREMENT)]
+    queueing = [redirect]
     if lane.is_download:
-        reserved = [
-            f"{match} meta priority set {class_id(lane.reserved(each.slot))} {redirect}"
-            for each in lane.pair.reservations
-            if lane.link.name in each.links
-            for match in dict.fromkeys(
-                one for version in FAMILIES for one in reservation_matches(each, "b", version)
-            )
-        ]
-        classes = [
+        classes = (
             f"{match} meta priority set {queue} {redirect}" for match, queue in _download_classes(lane)
-        ]
-        inside += [f"{_IS_MEASUREMENT} accept", *reserved, *_portal_bypass(portal, "s"), *classes]
-        outside += [*_portal_bypass(portal, "s"), *classes]
-    else:
-        inside.append(redirect)
-        outside.append(redirect)
-    yield lane.link.interface, chain(f"{lane.device}_tunnel", hook.on(lane.link.interface), *inside)
-    yield lane.uplink, chain(f"{lane.device}_uplink", hook.on(lane.uplink), *outside)
+        )
+        queueing = [*_portal_bypass(portal, "s"), *classes]
+    if isinstance(lane, LinkLane):
+        inside = [f"ip dscp cs6 udp dport {lane.pair.probe_port} accept"]
+        inside += [f"{_IS_MEASUREMENT} accept", *_reserved(lane, redirect)] if lane.is_download else []
+        name = lane.line.interface
+        yield name, chain(f"{lane.device}_tunnel", hook.on(name), *inside, *queueing)
+    encrypted = _encrypted(lane.uplink.name, pairs, is_download=lane.is_download)
+    outside = [f"{each} accept" for each in (*encrypted, *_LINK_PROTOCOLS, _IS_MEASUREMENT)]
+    yield lane.uplink.name, chain(f"{lane.device}_uplink", hook.on(lane.uplink.name), *outside, *queueing)
+
+
+def _reserved(lane: Lane, redirect: str) -> Iterator[str]:
+    """Yield the rules that queue the downloads of reservations."""
+    for each in (each for each in lane.reservations if lane.line.name in each.links):
+        matches = (one for version in FAMILIES for one in reservation_matches(each, "b", version))
+        for match in dict.fromkeys(matches):
+            yield f"{match} meta priority set {class_id(lane.reserved(each.slot))} {redirect}"
 
 
 def _download_classes(lane: Lane) -> Iterator[tuple[str, str]]:
@@ -137,14 +142,14 @@ def _download_classes(lane: Lane) -> Iterator[tuple[str, str]]:
             yield match, class_id(lane.class_number(at))
 
 
-def _encrypted(lane: Lane, pairs: Collection[PairSpec]) -> Iterator[str]:
-    """Yield a match for the outer packets of each tunnel on a lane's uplink."""
-    far, near = ("s", "d") if lane.is_download else ("d", "s")
-    for tunnel in (link.tunnel for pair in pairs for link in pair.links):
-        if tunnel is None or tunnel.underlay != lane.uplink:
-            continue
-        if tunnel.endpoint:
-            end = "d" if tunnel.source else far  # VXLAN varies its source port
-            yield f"{FAMILIES[version_of(tunnel.endpoint)]} {far}addr {tunnel.endpoint} udp {end}port {tunnel.port}"
-        else:
-            yield f"udp {near}port {tunnel.port}"
+def _encrypted(uplink: str, pairs: Collection[PairSpec], *, is_download: bool) -> Iterator[str]:
+    """Yield matches for the outer packets of the tunnels on an uplink. A headquarters may have thousands."""
+    far, near = ("s", "d") if is_download else ("d", "s")
+    tunnels = [
+        link.tunnel for pair in pairs for link in pair.links if link.tunnel and link.tunnel.underlay == uplink
+    ]
+    for tunnel in (each for each in tunnels if each.endpoint):
+        end = "d" if tunnel.source else far  # VXLAN varies its source port
+        yield f"{FAMILIES[version_of(tunnel.endpoint)]} {far}addr {tunnel.endpoint} udp {end}port {tunnel.port}"
+    if ports := [str(each.port) for each in tunnels if not each.endpoint]:
+        yield f"udp {near}port {listed(ports)}"

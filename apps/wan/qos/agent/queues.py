@@ -12,16 +12,17 @@ import math
 import threading
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from apps.wan.formats.link_feedback import Feedback, feedback_of
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.qos.agent.queue_rules import TABLE, rules_text
 from apps.wan.qos.agent.reserved_classes import reserved_classes
 from apps.wan.reservations.engine.grants import Grant
-from apps.wan.shared.agent.queue_layout import REPLAY_CLASS, Lane, lanes_of
+from apps.wan.shared.agent.queue_layout import REPLAY_CLASS, Lane, LinkLane, lanes_of
 from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.probe_codec import HEADER_BYTES, PROBE_BYTES
@@ -37,6 +38,8 @@ RATE_SHARE: Final = 0.995
 DRAINING_RATE_SHARE: Final = 0.97
 # What a packet needs on the wire besides what an interface to a tunnel counts.
 TUNNEL_BYTES: Final = 94
+# Checksum, preamble and gap of an Ethernet frame, which no interface counts.
+WIRE_BYTES: Final = 24
 # The shaper's timer may be this late without costing rate.
 BURST_S: Final = 0.002
 FRAME_BYTES: Final = 1514
@@ -92,20 +95,22 @@ class ClassQueues:
         self,
         pairs: Collection[PairSpec],
         round_trips_ms: Mapping[str, float],
-        uplinks: Mapping[str, str] | None = None,
+        uplinks: Mapping[str, UplinkSpec] | None = None,
+        own: Sequence[Lane] = (),
     ) -> None:
-        """Make the queues that these site pairs ask for, and no others.
+        """Make the queues that these site pairs and uplinks ask for, and no others.
 
         Args:
             round_trips_ms: of links by name, where they are known.
-            uplinks: see ``Uplinks.links``.
+            uplinks: see ``lanes_of``.
+            own: the lanes of uplinks without a tunnel.
 
         Raises:
             InvalidInputError: the device lacks something, or has queues of its own; says what.
             OSError: a command failed.
         """
         with self._lock:
-            self._problems, self._lanes = {}, lanes_of(pairs, uplinks)
+            self._problems, self._lanes = {}, [*lanes_of(pairs, uplinks), *own]
             try:
                 self._ensure(pairs, round_trips_ms)
             except (OSError, InvalidInputError) as error:
@@ -117,7 +122,7 @@ class ClassQueues:
     def regrant(self, numbers: Collection[int]) -> None:
         """Apply the current grants and measured rates to the queues of some site pairs. Errors as of ``reconcile``."""
         with self._lock:
-            devices = {lane.device for lane in self._lanes if lane.pair.number in numbers}
+            devices = {lane.device for lane in self._lanes if lane.number in numbers}
             self._trees.update(self._trees_of(lane for lane in self._lanes if lane.device in devices))
 
     def problem_of(self, pair: PairSpec) -> str:
@@ -125,7 +130,7 @@ class ClassQueues:
         return next(filter(None, (self._problems.get(link.name) for link in pair.links)), "")
 
     def _fail(self, lanes: Iterable[Lane], problem: str) -> None:
-        self._problems |= dict.fromkeys((lane.link.name for lane in lanes), problem)
+        self._problems |= dict.fromkeys((lane.line.name for lane in lanes), problem)
 
     def _ensure(self, pairs: Collection[PairSpec], round_trips_ms: Mapping[str, float]) -> None:
         shared = [lane for lane in self._lanes if lane.uplink]
@@ -133,8 +138,8 @@ class ClassQueues:
             add_ifbs([lane.device for lane in shared])
         except OSError as error:  # the tunnels keep their own queues
             self._fail(shared, f"needs a kernel with ifb to shape Internet traffic ({error})")
-            self._lanes = lanes_of(pairs)
-        for name in (lane.link.name for lane in self._lanes):
+            self._lanes = list(lanes_of(pairs))
+        for name in (lane.line.name for lane in self._lanes):
             measured_ms = max(LEAST_QUEUE_MS, round_trips_ms.get(name, QUEUE_MS))
             # A new limit empties the queue, so small changes are ignored.
             if not 0.5 <= measured_ms / self._queue_ms.get(name, math.inf) <= 2:
@@ -162,7 +167,7 @@ class ClassQueues:
         before, self._reserved_counted = self._reserved_counted, self._read()
         traffic: dict[int, Counter[str]] = {}
         for lane in self._sending if before[0] else ():
-            for each in lane.pair.reservations:
+            for each in lane.reservations:
                 key = lane.device, lane.reserved(each.slot)
                 before[1].setdefault(key, QueueCounters(0, 0))
                 if change := _change(before, self._reserved_counted, key):
@@ -175,8 +180,9 @@ class ClassQueues:
         """Return what each traffic class sent over each link since the last call."""
         before, self._counted = self._counted, self._read()
         return [
-            ClassRate(lane.pair.name, lane.link.name, each.name, *change)
+            ClassRate(lane.pair.name, lane.line.name, each.name, *change)
             for lane in self._sending
+            if isinstance(lane, LinkLane)
             for at, each in enumerate(lane.pair.classes)
             if (change := _change(before, self._counted, (lane.device, lane.class_number(at))))
         ]
@@ -197,17 +203,19 @@ class ClassQueues:
 
     def _branch(self, lane: Lane) -> Iterator[tuple[int, HtbClass]]:
         """Yield the entries of a ``Tree`` for the queues of a link."""
-        link, ceiling_bps = lane.link, lane.link.rate_from(lane.sender)
-        measured = feedback_of(self._feedback.get(lane.pair.number, {}), link)
+        link, ceiling_bps = lane.line, lane.line.rates.sent_by(lane.sender)
+        measured = feedback_of(self._feedback.get(lane.number, {}), link)
         rate_bps = _shaped_bps(lane, measured.shaped.sent_by(lane.sender))
         # A new limit empties a queue, so limits follow the measured rate only in powers of two.
         halvings = max(0, round(math.log2(ceiling_bps / measured.rates.sent_by(lane.sender))))
         sized_bps = _shaped_bps(lane, ceiling_bps >> halvings)
         burst = max(FRAME_BYTES, int(rate_bps / 8 * BURST_S))
-        root = HtbClass(0, rate_bps, rate_bps, burst, TUNNEL_BYTES if link.tunnel else 0)
+        root = HtbClass(0, rate_bps, rate_bps, burst, _overhead_bytes(lane))
         deep_bytes = _limit_bytes(sized_bps, max(DEEP_QUEUE_MS, self._queue_ms[link.name]), LEAST_FRAMES)
         # tbf splits a buffer that is longer than its burst, and drops a frame that is.
-        mtu_bytes = max(self._mtus_bytes.get(name, 0) for name in (link.interface, lane.uplink))
+        names = [lane.uplink.name] if lane.uplink else []
+        names += [lane.line.interface] if isinstance(lane, LinkLane) else []
+        mtu_bytes = max(self._mtus_bytes.get(name, 0) for name in names)
         longest_bytes = max(FRAME_BYTES, mtu_bytes + ETHERNET_BYTES) + VLAN_TAG_BYTES
 
         def leaf(least_bps: int, prio: int, limit_bytes: int) -> HtbClass:
@@ -228,7 +236,7 @@ class ClassQueues:
                     limited._replace(ceil_bps=own.ceil_bps, burst_bytes=burst_bytes),
                 )
         # Reservations borrow first, so the shares of disabled classes must not be left over.
-        shares = sum(each.share for each in lane.classes) if lane.pair.reservations else 1
+        shares = sum(each.share for each in lane.classes) if lane.reservations else 1
         for at, each in enumerate(lane.classes):
             least_bps = max(int(rest_bps * each.share / shares), min(rate_bps // 100, LEAST_CLASS_BPS))
             if self._has_fq_codel:  # it takes the place of tbf's FIFO, and has its own limit
@@ -240,7 +248,7 @@ class ClassQueues:
 
     def _fifo_bytes(self, lane: Lane, rate_bps: int) -> int:
         if not lane.uplink:
-            return _limit_bytes(rate_bps, self._queue_ms[lane.link.name], LEAST_FRAMES)
+            return _limit_bytes(rate_bps, self._queue_ms[lane.line.name], LEAST_FRAMES)
         # A queue that is full of a transfer's frames still has room for other hosts' small packets.
         frames = _limit_bytes(rate_bps, SHARED_QUEUE_MS, SHARED_LEAST_FRAMES) // FRAME_BYTES
         return frames * FRAME_BYTES + FRAME_BYTES // 2
@@ -250,11 +258,19 @@ def _limit_bytes(rate_bps: int, queue_ms: float, least_frames: int) -> int:
     return max(least_frames * FRAME_BYTES, int(rate_bps * queue_ms / 8000))
 
 
+def _overhead_bytes(lane: Lane) -> int:
+    if not isinstance(lane, LinkLane):
+        return WIRE_BYTES
+    return TUNNEL_BYTES if lane.line.tunnel else 0
+
+
 def _shaped_bps(lane: Lane, whole_bps: int) -> int:
     """Return what the shaper lets through. Probes bypass it, and get half of the link at most."""
-    probe_bytes = PROBE_BYTES + HEADER_BYTES + (TUNNEL_BYTES if lane.link.tunnel else ETHERNET_BYTES)
+    if not isinstance(lane, LinkLane):
+        return int(whole_bps * DRAINING_RATE_SHARE)
+    probe_bytes = PROBE_BYTES + HEADER_BYTES + (TUNNEL_BYTES if lane.line.tunnel else ETHERNET_BYTES)
     probes_bps = min(whole_bps / 2, 8000 * probe_bytes / lane.pair.detector.interval_ms)
-    share = DRAINING_RATE_SHARE if lane.pair.reservations or lane.is_download else RATE_SHARE
+    share = DRAINING_RATE_SHARE if lane.reservations or lane.is_download else RATE_SHARE
     return int((whole_bps - probes_bps) * share)
 
 

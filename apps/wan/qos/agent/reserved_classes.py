@@ -28,8 +28,8 @@ class ReservedClass(NamedTuple):
 
 def reserved_classes(lane: Lane, link_bps: int, grants: Mapping[int, Grant]) -> Iterator[ReservedClass]:
     """Yield a class for each reservation that may use the link, which is shaped to ``link_bps``."""
-    link = lane.link
-    for each in lane.pair.reservations:
+    link = lane.line
+    for each in lane.reservations:
         if link.name in each.demand.links:
             rate_bps, is_in_use = each.demand.rates.sent_by(lane.sender), False
             if (grant := grants.get(each.demand.number)) and grant.link == link.name:

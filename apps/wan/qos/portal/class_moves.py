@@ -4,11 +4,11 @@ from collections.abc import Iterable
 
 from django.db import transaction
 
+from apps.wan.internet.portal.specs import enabled_classes
 from apps.wan.pairs.portal.mapping import is_in_service
 from apps.wan.pairs.portal.models import SitePair, WanLink
 from apps.wan.pairs.portal.selectors import map_get
 from apps.wan.pairs.portal.services import pair_save
-from apps.wan.qos.engine.traffic_classes import OTHER
 from nfvportal.portal.interfaces.contract import StateConflictError
 
 
@@ -20,12 +20,14 @@ def class_move(*, link: WanLink, name: str, actor: str) -> tuple[list[str], list
         StateConflictError: the gateways would not route the class over the link.
     """
     pair, target = SitePair.objects.select_for_update().get(pk=link.pair_id), link.link.name
-    if not pair.traffic_classes or name not in (*pair.traffic_classes, OTHER):
+    if all(each.name != name for each in enabled_classes(pair.branch)):
         raise StateConflictError(
             f"the class {name} is not enabled on {pair.name}; see the site's Traffic tab"
         )
     if not is_in_service(link):
-        raise StateConflictError(f"{target} is {'drained' if link.drain else 'not up'}")
+        raise StateConflictError(
+            f"{target} is {'drained' if link.drain else 'a spare' if link.is_spare else 'not up'}"
+        )
     if shortfall := pair.shortfalls.get(f"{name}={target}"):
         raise StateConflictError(f"{target} exceeds a link threshold of the class {name}: {shortfall}")
     epoch = map_get(pair)

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, Protocol
 
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.reservations.agent.probes import TICK_S, ReservationProbes
 from apps.wan.reservations.agent.routes import ReservationRoutes
@@ -47,7 +48,11 @@ class ReservationsPart(Part):
 
     def __init__(self, context: RoleContext, state: GatewayState, queues: Queues) -> None:
         super().__init__(context, state)
-        self._routes, self._queues, self._sample = ReservationRoutes(), queues, context.sample
+        self._routes, self._queues, self._sample = (
+            ReservationRoutes(),
+            queues,
+            self.sampler(BatchKind.RESERVATIONS),
+        )
         state.grants, state.set_health = lambda: self._routes.grants, self._set_health
         self._table, self._guard = NftTable(TABLE), Guard(context.state_dir, "reservations")
         self._pairs: Sequence[PairSpec] = ()

@@ -4,6 +4,7 @@ import contextlib
 import secrets
 import socket
 import struct
+import time
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -12,17 +13,20 @@ from nfvportal.datapath.linux.icmp import MAGIC, echo_body, echo_request, reply_
 MAX_READS: Final = 256
 MAX_DELAY_S: Final = 3.0
 IP_MTU_DISCOVER, IP_PMTUDISC_PROBE = 10, 3
+SO_TIMESTAMPNS: Final = 35
+_TIMESPEC: Final = struct.Struct("@ll")
 HEADER_BYTES: Final = 24  # IPv4, and ICMP up to its checksum
 # Identifier, sequence number, MAGIC, time sent, and size. Some servers shorten their replies.
 _BODY: Final = struct.Struct("!HHIdH")
 
 
 class Reply(NamedTuple):
-    """``size_bytes`` is that of the request, as given to ``send``."""
+    """``delay_s`` lasts until it was read, ``rtt_s`` until it arrived. ``size_bytes`` is that given to ``send``."""
 
     sender: str
     delay_s: float
     size_bytes: int
+    rtt_s: float
 
 
 class EchoSocket:
@@ -34,6 +38,7 @@ class EchoSocket:
         self._socket = reply_socket()
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
         self._socket.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
+        self._socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
 
     def close(self) -> None:
         """Close the socket."""
@@ -53,8 +58,11 @@ class EchoSocket:
         """Yield the waiting replies."""
         with contextlib.suppress(OSError):
             for _ in range(MAX_READS):
-                packet, (sender, _) = self._socket.recvfrom(128)
+                packet, stamps, _, (sender, _) = self._socket.recvmsg(128, socket.CMSG_SPACE(_TIMESPEC.size))
                 if len(body := echo_body(packet)) >= _BODY.size:
                     identifier, _, _, sent_s, size_bytes = _BODY.unpack_from(body)
                     if identifier == self._identifier and 0 <= now_s - sent_s < MAX_DELAY_S:
-                        yield Reply(sender, now_s - sent_s, size_bytes)
+                        seconds, nanoseconds = _TIMESPEC.unpack(stamps[0][2])
+                        waited_s = time.time() - seconds - nanoseconds / 1e9
+                        rtt_s = min(now_s - sent_s, max(0.0, time.monotonic() - waited_s - sent_s))
+                        yield Reply(sender, now_s - sent_s, size_bytes, rtt_s)

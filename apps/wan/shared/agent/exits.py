@@ -1,7 +1,6 @@
 """Finds the WAN link by which a traced packet leaves."""
 
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
-from apps.wan.shared.agent.marks import provider_mark
 from apps.wan.shared.agent.part import GatewayState
 from nfvportal.datapath.linux.trace_records import Trace
 
@@ -12,13 +11,5 @@ def exit_of(state: GatewayState, trace: Trace) -> tuple[PairSpec, GatewayLink] |
     for pair, link in links:
         if (link.interface, link.peer_of(trace.packet.version)) == (trace.interface, trace.next_hop):
             return pair, link
-    # Several links may share an uplink.
-    below = [
-        (provider_mark(link.tunnel) != trace.mark, link.name not in state.uplinks.links, at)
-        for at, (pair, link) in enumerate(links)
-        if pair.side == "a"
-        and link.tunnel
-        and link.tunnel.underlay == trace.interface
-        and trace.interface in state.uplinks.networks
-    ]
-    return links[min(below)[2]] if below else None
+    below = (each for each in links if state.uplinks.links.get(each[1].name) == trace.interface)
+    return next(below, None)

@@ -7,11 +7,11 @@ import asyncio
 import contextlib
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from apps.wan.formats.pair_spec import PairSpec, QueuedClass
+from apps.wan.formats.pair_spec import QueuedClass
 from apps.wan.qos.engine.name_book import NameBook
 from apps.wan.qos.engine.traffic_classes import prefix_match
 from nfvportal.datapath.plane.packet_filter import Op, Step, assembled, attach
@@ -51,20 +51,16 @@ class LearnedNames:
         self._book = NameBook()
         self._reader: asyncio.Task[None] | None = None
 
-    def reconcile(self, pairs: Sequence[PairSpec]) -> list[PairSpec]:
-        """Listen for the names of these site pairs; return the pairs with the addresses that are known so far."""
-        names = {match.name for pair in pairs for each in pair.classes for match in each.match if match.name}
+    def watch(self, classes: Iterable[QueuedClass]) -> dict[QueuedClass, QueuedClass]:
+        """Listen for the names of these classes; return each with the addresses that are known so far."""
+        classes = set(classes)
+        names = {match.name for each in classes for match in each.match if match.name}
         self._book.watch(names)
-        if not names:
-            if self._reader is not None:
-                self._reader.cancel()
-            return list(pairs)
-        if self._reader is None or self._reader.done():
+        if not names and self._reader is not None:
+            self._reader.cancel()
+        elif names and (self._reader is None or self._reader.done()):
             self._reader = asyncio.create_task(self._read(), name="wan-names")
-        known = {
-            each: self._with_addresses(each) for each in {each for pair in pairs for each in pair.classes}
-        }
-        return [replace(pair, classes=tuple(known[each] for each in pair.classes)) for pair in pairs]
+        return {each: self._with_addresses(each) if names else each for each in classes}
 
     def _with_addresses(self, each: QueuedClass) -> QueuedClass:
         found = (one for match in each.match for one in self._book.addresses(match.name, time.monotonic()))

@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from apps.wan.formats.pair_spec import PairSpec, Tunnel
+from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.reservations.engine.grants import MAX_PER_PAIR
 from nfvportal.datapath.linux.numbers import (
     CARRIER_MARKS,
@@ -12,7 +13,7 @@ from nfvportal.datapath.linux.numbers import (
 )
 
 IS_RESERVED: Final = f"meta mark {RESERVATION_MARKS[0]:#x}-{RESERVATION_MARKS[-1]:#x}"
-# The port of a tunnel is at least 10,000, which leaves the numbers below for other uses.
+# The number of an uplink and the port of a tunnel are at least 10,000, which leaves the rest for other uses.
 LEAST_PORT: Final = 10_000
 PROVIDER_MARKS: Final = f"{INTERNET_CONNECTIONS[LEAST_PORT]:#x}-{INTERNET_CONNECTIONS[-1]:#x}"
 
@@ -37,6 +38,6 @@ def mark_of(pair: PairSpec, slot: int) -> int:
     return RESERVATION_MARKS[slot + (MAX_PER_PAIR * pair.number if pair.side == "a" else 0)]
 
 
-def provider_mark(tunnel: Tunnel) -> int:
-    """Return the mark of connections that use the provider below a tunnel."""
-    return INTERNET_CONNECTIONS[tunnel.port]
+def provider_mark(uplink: UplinkSpec) -> int:
+    """Return the mark of connections that use an uplink."""
+    return INTERNET_CONNECTIONS[uplink.number]

@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
 from apps.wan.diagnostics.engine.diagnosis import Result
+from apps.wan.formats.batches import BatchKind, Columns, typed
 from apps.wan.formats.gateway_spec import AskedPair, GatewaySettings
 from apps.wan.formats.link_feedback import Feedback, feedback_of
-from apps.wan.formats.pair_spec import GatewayLink, PairSpec
+from apps.wan.formats.pair_spec import GatewayLink, InternetPolicy, PairSpec, QueuedClass
+from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.reservations.engine.grants import Grant, Rates
-from apps.wan.shared.agent.uplinks import Uplinks
+from apps.wan.shared.agent.uplinks import Uplinks, own_policy, own_uplinks
 from apps.wan.uplinks.engine.link_condition import LinkCondition
 from nfvportal.agent.role import RoleContext
 from nfvportal.common.errors import InvalidInputError
@@ -86,8 +88,9 @@ class GatewayState:
     lists: Mapping[str, Path] = field(default_factory=dict)
     # Zones: the current addresses of the hosts that are blocked by their MAC address.
     blocked_addresses: Sequence[str] = ()
-    # Tunnels. It also puts the resolved addresses into ``asked``.
+    # Uplinks.
     uplinks: Uplinks = field(default_factory=Uplinks)
+    # Tunnels. It also puts the resolved addresses into ``asked``.
     tunnels: Sequence[TunnelFacts] = ()
     unresolved_names: Callable[[], frozenset[str]] = frozenset
     # Links. ``pair_states`` takes the prober's lock; ``link_states`` is up to 0.25 s old and needs none.
@@ -97,6 +100,7 @@ class GatewayState:
     link_states: dict[str, str] = field(default_factory=dict)
     round_trips_ms: Mapping[str, float] = field(default_factory=dict)
     # The probing thread changes these two in place: by link, and by the number of the pair.
+    # Internet access adds the feedback of the uplinks without a tunnel, as that of ``SITE``.
     conditions: dict[str, LinkCondition] = field(default_factory=dict)
     feedback: dict[int, Feedback] = field(default_factory=dict)
     mapping: Callable[[int], Mapping[int, str]] = lambda number: {}
@@ -106,7 +110,7 @@ class GatewayState:
     # Reservations.
     grants: Callable[[], Mapping[int, Grant]] = dict
     set_health: Callable[[int, LinkHealth], None] = lambda number, health: None
-    # Internet access: the links whose provider fails its health checks, and the mode in force; empty if unmanaged.
+    # Internet access: the uplinks that fail their health checks, and the mode in force; empty if unmanaged.
     down_providers: Callable[[], set[str]] = set
     provider_mtus: Callable[[], Mapping[str, int]] = dict
     internet_mode: str = ""
@@ -118,12 +122,23 @@ class GatewayState:
     # QoS: the running pairs, with the addresses that their classes' DNS names have so far, and the links that they
     # avoid now. ``reshape`` applies the feedback of a pair to its queues, and returns at once.
     classified: Sequence[PairSpec] = ()
+    own_classes: tuple[QueuedClass, ...] = ()
     reshape: Callable[[int], None] = lambda number: None
 
     @property
     def due(self) -> Mapping[int, AskedPair]:
         """What this gateway has to carry now: nothing while it is the standby."""
         return self.asked if self.is_active else {}
+
+    @property
+    def own_uplinks(self) -> Sequence[UplinkSpec]:
+        """The gateway's uplinks, the preferred one first."""
+        return own_uplinks(self.settings, self.specs_of(self.described))
+
+    @property
+    def policy(self) -> InternetPolicy | None:
+        """The gateway's Internet policy; ``None`` is unmanaged."""
+        return own_policy(self.settings, self.specs_of(self.asked))
 
     @property
     def shared_addresses(self) -> Sequence[tuple[str, str]]:
@@ -158,7 +173,7 @@ class Part:
 
     Attributes:
         name: the field of the spec that its errors name.
-        is_site_wide: whether an error counts although it has no ``users``.
+        is_site_wide: the result of ``serves_site``, unless that depends on the spec.
         problems: why it does not work for some site pairs, by their number. Any thread may read it, so it is replaced
             and never changed.
     """
@@ -169,6 +184,10 @@ class Part:
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         self.context, self.state = context, state
         self.problems: Mapping[int, InvalidInputError] = {}
+
+    def sampler(self, kind: BatchKind) -> Callable[[Columns], None]:
+        """Return the function that reports batches of a kind. Any thread may call it."""
+        return lambda columns: self.context.sample(typed(kind, columns))
 
     async def tighten(self) -> None:
         """Close what a new spec closes, before an earlier part opens a way to it. Errors as of ``reconcile``."""
@@ -195,6 +214,10 @@ class Part:
     def users(self) -> Iterable[PairSpec]:
         """Return the site pairs that do not get what they ask for if ``reconcile`` fails."""
         return ()
+
+    def serves_site(self) -> bool:
+        """Whether an error counts although it has no ``users``."""
+        return self.is_site_wide
 
     def report(self) -> Mapping[str, object]:
         """Return its entries of the gateway's state. Any thread may call it."""

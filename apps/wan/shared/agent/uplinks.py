@@ -2,12 +2,14 @@
 
 import re
 import socket
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from ipaddress import ip_interface
 from typing import Final
 
-from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.gateway_spec import GatewaySettings
+from apps.wan.formats.pair_spec import GatewayLink, InternetPolicy, PairSpec
+from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 from nfvportal.datapath.linux.netlink import PROTOCOL_KERNEL, Netlink
 from nfvportal.datapath.linux.policy_routes import main_routes
@@ -19,7 +21,7 @@ NOT_LAN: Final = re.compile("docker|br-[0-9a-f]{12}|virbr|podman|cni|lx[cd]br")
 
 @dataclass(frozen=True, slots=True)
 class Uplinks:
-    """The interfaces below WireGuard tunnels that lead to a provider and to nothing else.
+    """The interfaces that lead to a provider and to nothing else: those of the spec's uplinks, and below tunnels.
 
     Args:
         networks: uplink -> its own prefixes, where the modem is.
@@ -66,8 +68,41 @@ def site_prefixes(pair: PairSpec) -> list[str]:
 
 def wireguard_underlays(pairs: Iterable[PairSpec]) -> set[str]:
     """Return the interfaces that carry the WireGuard tunnels of these site pairs."""
-    tunnels = (link.tunnel for pair in pairs for link in pair.links)
-    return {tunnel.underlay for tunnel in tunnels if tunnel and not tunnel.source}
+    return {link.uplink for pair in pairs for link in pair.links if link.uplink}
+
+
+def managed_branches(pairs: Iterable[PairSpec]) -> list[PairSpec]:
+    """Return the pairs that may carry this gateway's Internet traffic, in an order that no failover changes."""
+    return sorted(
+        (pair for pair in pairs if pair.side == "a" and pair.internet), key=lambda pair: pair.number
+    )
+
+
+def own_uplinks(settings: GatewaySettings, pairs: Iterable[PairSpec]) -> Sequence[UplinkSpec]:
+    """Return the uplinks of a spec. One that an agent before 0.13 has saved has them only below its tunnels."""
+    found = {each.name: each for each in settings.uplinks}
+    for pair in () if settings.internet else managed_branches(pairs):
+        for link in pair.links:
+            if link.tunnel and link.uplink and link.uplink not in found:
+                found[link.uplink] = UplinkSpec(
+                    link.tunnel.port,
+                    link.uplink,
+                    link.rate_bps,
+                    link.upload_bps,
+                    link.tunnel.router,
+                    is_metered=bool(link.idle_s),
+                    is_drained=link.name in pair.drained,
+                )
+    return list(found.values())
+
+
+def own_policy(settings: GatewaySettings, pairs: Iterable[PairSpec]) -> InternetPolicy | None:
+    """Return the gateway's Internet policy. Only the pair to the headquarters in use knows of its default route."""
+    best = min(managed_branches(pairs), key=lambda pair: pair.rank, default=None)
+    carried = best.internet if best else None
+    if settings.internet and carried:
+        return replace(settings.internet, adds_default_route=carried.adds_default_route)
+    return settings.internet or carried
 
 
 def held_networks(addresses: Iterable[str]) -> dict[str, str]:
@@ -94,10 +129,11 @@ def lan_interfaces(
     }
 
 
-def find_uplinks(pairs: Collection[PairSpec]) -> Uplinks:
-    """Return the uplinks of these site pairs."""
+def find_uplinks(pairs: Collection[PairSpec], own: Iterable[UplinkSpec] = ()) -> Uplinks:
+    """Return the gateway's own uplinks, and those of some site pairs."""
     links = [(pair, link) for pair in pairs for link in pair.links]
     interfaces, underlays = {link.interface for _, link in links}, wireguard_underlays(pairs)
+    underlays.update(each.name for each in own)
     if not underlays:
         return Uplinks()
     held = {
@@ -116,12 +152,14 @@ def find_uplinks(pairs: Collection[PairSpec]) -> Uplinks:
         for name in sorted(underlays - interfaces - lan_interfaces(underlays, held, subnets))
     }
     owners: dict[str, str] = {}
-    for pair, link in sorted(
-        links, key=lambda each: (not each[0].internet, each[0].number, -each[1].rate_bps)
-    ):
-        if pair.side == "a" and link.tunnel and not link.tunnel.source and link.tunnel.underlay in networks:
-            owners.setdefault(link.tunnel.underlay, link.name)
+    for pair, link in sorted(links, key=lambda each: _precedence(*each)):
+        if pair.side == "a" and link.uplink in networks:
+            owners.setdefault(link.uplink, link.name)
     return Uplinks(networks, {link: uplink for uplink, link in owners.items()}, lans)
+
+
+def _precedence(pair: PairSpec, link: GatewayLink) -> tuple[int, ...]:
+    return not pair.internet, pair.number, link.name in pair.drained, -link.rate_bps
 
 
 def look_around(kernel: Netlink, uplinks: Collection[str] = ()) -> Surroundings:

@@ -75,3 +75,17 @@ def _one(field: str, item: object) -> tuple[str, str]:
     raise InvalidInputError(
         field, f"{str(item)[:70]!r} must be an interface and an address, like lan0=10.1.1.1/24"
     )
+
+
+def check_prefix(field: str, value: object) -> None:
+    """Raise ``InvalidInputError`` for anything but a prefix without host bits."""
+    try:
+        network = ip_network(value, strict=False) if isinstance(value, str) and "/" in value else None
+    except ValueError:
+        network = None
+    if network is None or "%" in str(value):
+        raise InvalidInputError(
+            field, f"{value!r} must be an IPv4 prefix like 10.1.1.0/24, or an IPv6 prefix"
+        )
+    if str(network) != value:
+        raise InvalidInputError(field, f"{value!r} has host bits set; the prefix is {network}")

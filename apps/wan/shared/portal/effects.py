@@ -9,9 +9,9 @@ from django.db.models import Q
 from apps.wan.formats.lan_spec import EndedConnections
 from apps.wan.gateway.portal.specs import gateway_specs
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL
-from apps.wan.internet.portal.specs import uses_mode
+from apps.wan.internet.portal.models import WanSettings
+from apps.wan.internet.portal.specs import gateway_access
 from apps.wan.lan.portal.selectors import LanStatus
-from apps.wan.pairs.portal.models import SitePair
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import record
@@ -28,13 +28,18 @@ def ended_connections(records: Sequence[ChangeRecord]) -> list[Callable[[], Site
     """Compute the changed specs; see ``Section.effects``."""
     names = [each.key[0] for each in records if each.section in _OF_GATEWAYS]
     policies = [each.object_id for each in records if each.section == "wan.zone_policies"]
-    pairs = SitePair.objects.filter(
-        pk__in=[
-            each.object_id for each in records if each.section == "wan.site_pairs" and each.action == "update"
-        ]
+    changed = {
+        section: [each.object_id for each in records if (each.section, each.action) == (section, "update")]
+        for section in ("wan.site_pairs", "wan.wan_settings")
+    }
+    settings = WanSettings.objects.filter(
+        Q(pk__in=changed["wan.wan_settings"]) | Q(pairs__in=changed["wan.site_pairs"])
     )
+    accesses = {
+        row.gateway_id: gateway_access(row, row.pairs.all()) for row in settings.prefetch_related("pairs")
+    }
     modes = {
-        pair.gateway_a_id: [mode for mode in (LOCAL, HEADQUARTERS) if uses_mode(pair, mode)] for pair in pairs
+        pk: [mode for mode in (LOCAL, HEADQUARTERS) if access.uses(mode)] for pk, access in accesses.items()
     }
     rows = Device.objects.filter(
         Q(name__in=names) | Q(pk__in=modes) | Q(lan_settings__zone_policy__in=policies)

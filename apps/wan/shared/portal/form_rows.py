@@ -7,6 +7,7 @@ from typing import Final
 from django import forms
 
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.lan.engine.dhcp_options import OPTION_NAMES
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.qos.engine.traffic_classes import CLASSES, SWITCHES
@@ -16,7 +17,7 @@ from nfvportal.portal.config.changes.fields import MAX_CHOICES, cells_of
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.lists.models import Kind
 from nfvportal.portal.lists.selectors import list_names
-from nfvportal.portal.web.pages.widgets import Cells, ChoicesField, Input, RowsField
+from nfvportal.portal.web.pages.widgets import Cells, ChoicesField, Input, ListField, RowsField
 
 _ANY_CLASS: Final = Input("Class", [each.name for each in CLASSES])
 _CLASS: Final = Input("Class", SWITCHES)
@@ -86,12 +87,30 @@ def dhcp_options() -> RowsField:
     )
 
 
-def pair_rows(links: Sequence[str]) -> dict[str, forms.Field]:
-    """Return the lists of a site pair with some links."""
+def gateway_rows() -> dict[str, forms.Field]:
+    """Return the lists of a gateway's WAN settings."""
     modes = {LOCAL: "local break-out", HEADQUARTERS: "through the headquarters", OFF: "off"}
+    targets = ListField(help_text="IPv4 addresses pinged through each provider.")
+    targets.widget.attrs["placeholder"] = f"Default: {', '.join(WanSettings().effective_targets)}"
     return {
         "traffic_classes": ChoicesField(SWITCHES),
         "internet_classes": RowsField(_CLASS, Input("Access", modes)),
+        "internet_targets": targets,
+        "class_matches": RowsField(
+            _CLASS,
+            Input("Match", _MATCHES),
+            Input("Value", example="5060, 5004-5010"),
+            split=_match_cells,
+            join=_match,
+            help_text="Added to the built-in ports and DSCP values.",
+        ),
+    }
+
+
+def pair_rows(links: Sequence[str]) -> dict[str, forms.Field]:
+    """Return the lists of a site pair with some links."""
+    return {
+        **gateway_rows(),
         "class_avoids": RowsField(
             _ANY_CLASS, Input("Link", links), help_text="The class uses the link only if no other works."
         ),
@@ -102,14 +121,6 @@ def pair_rows(links: Sequence[str]) -> dict[str, forms.Field]:
             split=_limit_cells,
             join=_limit,
             help_text="A link beyond a threshold becomes a last resort for the class.",
-        ),
-        "class_matches": RowsField(
-            _CLASS,
-            Input("Match", _MATCHES),
-            Input("Value", example="5060, 5004-5010"),
-            split=_match_cells,
-            join=_match,
-            help_text="Added to the built-in ports and DSCP values.",
         ),
         "virtual_subnets": RowsField(
             Input("Prefix", example="10.1.1.0/24"),

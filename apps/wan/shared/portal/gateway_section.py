@@ -13,7 +13,7 @@ class GatewaySection(Section):
     reads = Role.VIEWER
     site_paths = ("gateway__site",)
     by_site = "read"
-    fixed = ("gateway",)
+    fixed: ClassVar[tuple[str, ...]] = ("gateway",)
     device_field = "gateway"
     tab: ClassVar[str] = "wan/"
 

@@ -5,7 +5,8 @@ from typing import Final
 
 from django.db.models import Q
 
-from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, UNMANAGED
+from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.internet.portal.specs import needs_proxy, uses_mode
 from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
@@ -18,13 +19,13 @@ SIDES: Final = {"wan.internet": "a", "wan.internet_qos": "a", "wan.backhaul": "b
 def pair_needs(pair: SitePair) -> list[str]:
     """Return the kernel needs of the options that a pair has enabled."""
     is_used = {
-        "wan.internet": pair.internet_access not in ("", UNMANAGED),
+        "wan.internet": pair.branch.is_managed,
         "wan.backhaul": uses_mode(pair, HEADQUARTERS),
         "wan.tcp_proxy": needs_proxy(pair),
         "wan.disjoint_paths": pair.has_disjoint_paths,
-        "wan.qos": bool(pair.traffic_classes),
-        "wan.internet_qos": bool(pair.traffic_classes) and uses_mode(pair, LOCAL),
-        "wan.duplication": "voice" in pair.traffic_classes and pair.call_copies != "never",
+        "wan.qos": bool(pair.branch.traffic_classes),
+        "wan.internet_qos": bool(pair.branch.traffic_classes) and uses_mode(pair, LOCAL),
+        "wan.duplication": "voice" in pair.branch.traffic_classes and pair.call_copies != "never",
     }
     return [need for need in is_used if is_used[need]]
 
@@ -51,3 +52,10 @@ def enabling_warnings(pair: SitePair, needed_before: Collection[str] = ()) -> li
 
 def _primary_of(device: Device) -> int | None:
     return device.stands_by.gateway_id if hasattr(device, "stands_by") else None
+
+
+def gateway_warnings(gateway: Device, settings: WanSettings) -> list[str]:
+    """Return what a gateway and its standby lack for their Internet access and its queues."""
+    needs = ["wan.internet", *(["wan.qos", "wan.internet_qos"] if settings.traffic_classes else [])]
+    machines = Device.objects.filter(Q(pk=gateway.pk) | Q(stands_by__gateway=gateway))
+    return kernel_warnings(machines, needs) if settings.is_managed else []

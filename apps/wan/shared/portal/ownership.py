@@ -158,6 +158,10 @@ def port_uses(device: Device) -> Iterator[PortUse]:
     tagged = LanNetwork.objects.filter(gateway=gateway).exclude(vlan=None).values_list("name", "interface")
     for name, port in (*routed_networks(gateway).items(), *tagged):
         yield PortUse(port, f"carries the network {name}")
+    for port in gateway.uplinks.filter(tunnels=None, served_tunnels=None).values_list(
+        "interface__name", flat=True
+    ):
+        yield PortUse(port, "is an Internet uplink")
     for end in ("a", "b"):
         links = WanLink.objects.filter(**{f"link__{end}__device": gateway})
         for name, port in links.values_list("link__name", f"link__{end}__name"):

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from prometheus_client import Counter
 
+from apps.wan.formats.batches import BatchKind, kind_of
 from nfvportal.portal.fleet.southbound.sample_rows import Batch, Columns, count, number, text, valid_rows
 
 MAX_MS: Final = 3_600_000.0
@@ -127,3 +128,8 @@ def rows_of(batch: Batch, columns: Columns) -> list[dict[str, Any]] | None:
 def device_rows(batch: Batch, batches: DeviceBatches) -> DeviceRows:
     """Return the valid rows of many batches, each with its device."""
     return [(device_id, row) for device_id, columns in batches for row in rows_of(batch, columns) or ()]
+
+
+def of_kind(batches: DeviceBatches, kind: BatchKind) -> DeviceBatches:
+    """Return the batches of one kind."""
+    return [each for each in batches if kind_of(each[1]) == kind]

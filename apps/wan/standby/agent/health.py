@@ -5,12 +5,14 @@ no tunnels, and therefore pings. The scores rank a gateway that forwards without
 """
 
 import math
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
+from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.shared.agent.echo import EchoSocket
 from apps.wan.shared.agent.marks import provider_mark
+from apps.wan.shared.agent.uplinks import own_policy, own_uplinks
 from apps.wan.shared.engine.addresses import of_version
 from nfvportal.datapath.linux.netlink import Netlink
 
@@ -28,19 +30,29 @@ class Uplink(NamedTuple):
     targets: tuple[str, ...]
 
 
-def uplinks_of(pairs: Collection[PairSpec]) -> dict[str, Uplink]:
-    """Return the interfaces below the links. Metered ones have no targets."""
+def uplinks_of(pairs: Collection[PairSpec], settings: GatewaySettings) -> dict[str, Uplink]:
+    """Return the gateway's uplinks, and the interfaces below its links. Metered ones have no targets."""
     found: dict[str, Uplink] = {}
-    for pair in pairs:
-        for link in pair.links:
-            name, mark, targets = link.interface, 0, [link.peer]
-            if link.tunnel:
-                name, targets = link.tunnel.underlay, [link.tunnel.endpoint]
-                if pair.side == "a" and pair.internet and not link.tunnel.source:
-                    mark, targets = provider_mark(link.tunnel), [*targets, *pair.internet.targets]
-            known = found.get(name, Uplink(mark, ()))
-            added = () if link.idle_s else of_version(4, filter(None, targets))
-            found[name] = Uplink(known.mark, tuple(dict.fromkeys([*known.targets, *added]))[:MAX_TARGETS])
+
+    def add(name: str, mark: int, targets: Iterable[str], *, is_metered: bool) -> None:
+        known = found.get(name, Uplink(0, ()))
+        added = () if is_metered else of_version(4, filter(None, targets))
+        all_targets = tuple(dict.fromkeys([*known.targets, *added]))
+        found[name] = Uplink(known.mark or mark, all_targets[:MAX_TARGETS])
+
+    for link in (link for pair in pairs for link in pair.links):
+        name, peer = (
+            (link.tunnel.underlay, link.tunnel.endpoint) if link.tunnel else (link.interface, link.peer)
+        )
+        add(name, 0, [peer], is_metered=bool(link.idle_s))
+    policy = own_policy(settings, pairs)
+    for each in own_uplinks(settings, pairs):
+        add(
+            each.name,
+            provider_mark(each),
+            policy.targets if policy else settings.targets,
+            is_metered=each.is_metered,
+        )
     return found
 
 

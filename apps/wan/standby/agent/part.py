@@ -43,7 +43,7 @@ class StandbyPart(Part):
         needs_dnsmasq = bool(state.settings.lan.networks)
         try:
             if state.settings.standby:
-                self._uplinks = uplinks_of(self.users())
+                self._uplinks = uplinks_of(self.users(), state.settings)
                 self._hold_down_s = state.settings.standby.hold_down_s
                 self.vrrp.tracking = self.watchdog.tracking(state.settings.standby.agent_timeout_s)
                 with contextlib.suppress(OSError):  # the election must go on; the checks log it

@@ -5,7 +5,7 @@ from typing import Final
 
 from apps.wan.formats.gateway_spec import STANDBY_PORT, SYNC_PORT
 from apps.wan.gateway.portal.specs import pairs_of_device
-from apps.wan.internet.engine.policy import MODES
+from apps.wan.internet.portal.models import wan_settings_of
 from apps.wan.internet.portal.specs import needs_proxy
 from apps.wan.standby.portal.models import Standby
 from nfvportal.agent.packages import COMMAND
@@ -58,8 +58,8 @@ def takeover_of(standby: Standby) -> Takeover:
         return Takeover([_machine(standby, standby.gateway, "")], [])
     both, found = (standby.gateway, standby.device), readiness_of(standby.device)
     obstacle, ended = _sync_obstacle(standby, both), list(found.ended)
-    pairs = list(pairs_of_device(standby.gateway))
-    if any(pair.internet_access in MODES for pair in pairs):
+    pairs = list(pairs_of_device(standby.gateway).select_related("settings"))
+    if wan_settings_of(standby.gateway).is_managed:
         ended.append(
             f"Internet connections that the gateway translates: {obstacle}"
             if obstacle

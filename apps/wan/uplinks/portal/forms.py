@@ -1,217 +1,196 @@
-"""Guided tasks for the uplinks of a branch. An uplink is a port, with a link to each headquarters."""
+"""Guided tasks for uplinks. They also add and remove the tunnels that run over one, or end at it."""
 
-from collections.abc import Iterator
-from itertools import count
-from typing import Any, Final
+from collections import defaultdict
+from typing import Final
 
 from django import forms
 from django.db.models import Q
 from django.http import QueryDict
 
-from apps.wan.formats.pair_spec import MAX_RANK
 from apps.wan.internet.portal.specs import is_internet_link
-from apps.wan.pairs.portal.headquarters import headquarters_add
-from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.forms import branch_pairs, endpoint_choices
+from apps.wan.pairs.portal.lines import (
+    TunnelEdits,
+    endpoints_of,
+    is_private,
+    missing_tunnel_edits,
+    other_lines,
+)
+from apps.wan.pairs.portal.mapping import end_at
+from apps.wan.pairs.portal.models import SitePair, WanLink
+from apps.wan.routing.portal.models import GatewayRouting
+from apps.wan.uplinks.portal.models import PROVIDER_FIELDS
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.config_text import interface_of
-from nfvportal.portal.accounts.access import AnyUser
-from nfvportal.portal.audit.journal import journal
-from nfvportal.portal.config.changes.edits import Applied
-from nfvportal.portal.config.changes.fields import MAX_CHOICES, form_fields
+from nfvportal.portal.config.changes.fields import form_fields
 from nfvportal.portal.config.changes.forms import ChangeForm, SectionForm
-from nfvportal.portal.config.section import Edit, object_url, section_named
+from nfvportal.portal.config.section import Data, Edit, object_url, section_named
 from nfvportal.portal.inventory.guided_form import port_input
-from nfvportal.portal.inventory.models import Device, Interface, Link
+from nfvportal.portal.inventory.models import Device, Interface
 from nfvportal.portal.web.pages.form_layout import Step
-from nfvportal.portal.web.pages.widgets import ListField
 
-PROVIDER_FIELDS: Final = ("capacity_bps", "upload_bps", "provider", "monthly_gb", "cost_per_gb")
 MANUAL: Final = "wan/guide.md#add-or-remove-an-uplink"
 
 
-def end_at(link: Link, device_id: int) -> Interface:
-    """Return the end of a link at one of its devices."""
-    return link.a if link.a.device_id == device_id else link.b
-
-
-def _pairs(gateway: Device) -> list[SitePair]:
-    """Return the pairs of a branch, that of its first headquarters first."""
-    return sorted(
-        gateway.pairs_a.all(),
-        key=lambda pair: (pair.headquarters_rank or MAX_RANK + 1, pair.internet_access == "unmanaged"),
+def _public_address_field(initial: str = "") -> forms.Field:
+    return forms.CharField(
+        label="Public address",
+        max_length=253,
+        required=False,
+        initial=initial,
+        help_text="For a headquarters behind NAT: the address or DNS name at which branches reach this line. "
+        "Its modem must forward the UDP ports from 40000 on.",
     )
+
+
+def _public_addresses(gateway: Device) -> tuple[int | None, dict[str, str]]:
+    """Return the key of a gateway's routing settings, and port -> public address. The empty port is any."""
+    routing = GatewayRouting.objects.filter(gateway=gateway).first()
+    items = routing.public_addresses if routing else ()
+    return routing.pk if routing else None, dict(item.rpartition("=")[::2] for item in items)
+
+
+def _public_address_edits(gateway: Device, port: str, address: str) -> list[Edit]:
+    pk, hosts = _public_addresses(gateway)
+    if hosts.get(port, "") == address:
+        return []
+    items = [f"{name}={host}".removeprefix("=") for name, host in (hosts | {port: address}).items() if host]
+    return [Edit("wan.gateway_routing", pk, {"gateway": gateway.name, "public_addresses": items})]
+
+
+def _served_edits(end: Interface | None, public_address: str) -> list[Edit]:
+    """Return the tunnels that the branches of a headquarters lack to one of its lines, if they can reach that."""
+    if end is None or not end.addresses or (is_private(end) and not public_address):
+        return []
+    return missing_tunnel_edits(end.device, [end])
 
 
 def _tunnel_end(pair: SitePair) -> Interface | None:
-    return next(
-        (end_at(row.link, pair.gateway_b_id) for row in pair.links.all() if is_internet_link(row.link)), None
-    )
-
-
-def _endpoint_choices(ends: Any) -> dict[str, str]:
-    return {
-        str(end.pk): f"{end}, {', '.join(end.addresses)}"
-        for end in ends.exclude(addresses=[]).select_related("device")[:MAX_CHOICES]
-    }
-
-
-def _link_names(pair: SitePair) -> list[str]:
-    return sorted(pair.links.values_list("link__name", flat=True))
+    links = (row.link for row in pair.links.filter(is_spare=False) if is_internet_link(row.link))
+    return next((end_at(link, pair.gateway_b_id) for link in links), None)
 
 
 class UplinkAddForm(ChangeForm):
-    """Adds the interface, the links with their tunnel ports, and the links to the site pairs."""
+    """Adds an uplink. A branch may get a private line to a headquarters instead."""
 
     manual, submit = MANUAL, "Add uplink"
     intro = "Connect the port first, and give it its address or DHCP in the gateway's own system."
-    steps = (Step("Connection", ["interface", "is_direct", "endpoint"]), Step("Provider", PROVIDER_FIELDS))
+    steps = (
+        Step("Connection", ["interface", "is_direct", "endpoint", "public_address"]),
+        Step("Provider", PROVIDER_FIELDS),
+    )
 
     def __init__(self, data: QueryDict | None, gateway: Device) -> None:
         super().__init__(data)
-        self._gateway, self._pairs, self.heading = gateway, _pairs(gateway), f"Add an uplink to {gateway}"
-        ends, usual = (
-            Interface.objects.filter(device__in=[pair.gateway_b_id for pair in self._pairs]),
-            _tunnel_end(self._pairs[0]),
+        self._gateway, self._pairs, self.heading = (
+            gateway,
+            branch_pairs(gateway),
+            f"Add an uplink to {gateway}",
         )
         self.fields = {
             "interface": forms.CharField(
                 label="Port", max_length=15, widget=port_input(gateway), help_text="Such as wan2."
             ),
-            "is_direct": forms.ChoiceField(
+            **form_fields(section_named("wan.uplinks", None), PROVIDER_FIELDS, {}),
+        }
+        self.fields["capacity_bps"].required = True
+        if gateway.pairs_b.exists():
+            self.fields["public_address"] = _public_address_field()
+        if self._pairs:
+            usual = _tunnel_end(self._pairs[0])
+            self.fields["is_direct"] = forms.ChoiceField(
                 label="Kind",
                 required=False,
                 choices={"": "Internet, with a tunnel", "yes": "private line, without a tunnel"},
-            ),
-            "endpoint": forms.ChoiceField(
-                label="Headquarters interface", choices=_endpoint_choices(ends), initial=usual and usual.pk
-            ),
-            **form_fields(section_named("links", None), PROVIDER_FIELDS, {}),
-        }
-        self.fields["capacity_bps"].required = True
+            )
+            self.fields["endpoint"] = forms.ChoiceField(
+                label="Headquarters interface",
+                choices=endpoint_choices(endpoints_of([pair.gateway_b for pair in self._pairs])),
+                initial=usual and usual.pk,
+            )
 
     def edits(self) -> list[Edit]:
-        """An Internet uplink gets a tunnel to each backup headquarters too."""
-        gateway, port, is_direct = (
-            self._gateway,
-            interface_of("interface", self.cleaned_data["interface"]),
-            self.cleaned_data["is_direct"],
-        )
+        """Add it with its tunnels: to each headquarters of a branch, and from each branch of a headquarters."""
+        gateway, port = self._gateway, interface_of("interface", self.cleaned_data["interface"])
+        near = gateway.interfaces.filter(name=port).first()
+        given = {name: self.cleaned_data[name] for name in PROVIDER_FIELDS if self.cleaned_data[name]}
         if network := next((each for each in gateway.lan_networks.all() if each.device == port), None):
             raise InvalidInputError("interface", f"{port} carries the network {network}.")
-        near, chosen = (
-            gateway.interfaces.filter(name=port).first(),
-            Interface.objects.get(pk=self.cleaned_data["endpoint"]),
-        )
-        if is_direct and not (near and near.addresses):
-            raise InvalidInputError(
-                "interface", f"A private line needs an address on {port}, and {gateway} has reported none."
-            )
-        edits = [] if near else [Edit("interfaces", None, {"device": gateway.name, "name": port})]
-        own, names = (
-            next(pair for pair in self._pairs if pair.gateway_b_id == chosen.device_id),
-            self._free_names(port),
-        )
-        given = {name: self.cleaned_data[name] for name in PROVIDER_FIELDS if self.cleaned_data[name]}
-        for pair in self._pairs:
-            is_backup = own.headquarters_rank and pair.headquarters_rank and not is_direct
-            if far := chosen if pair == own else is_backup and _tunnel_end(pair):
-                if any(near in (row.link.a, row.link.b) for row in pair.links.all()):
-                    raise InvalidInputError("interface", f"{port} is an uplink already.")
-                link = {"name": next(names), "kind": "wan", "a": f"{gateway}:{port}", "b": str(far), **given}
-                before = _link_names(pair)
-                edits.append(Edit("links", None, link | {"tunnel_port": None if is_direct else "auto"}))
-                edits.append(
-                    Edit("wan.site_pairs", pair.pk, {"links": [*before, link["name"]]}, {"links": before})
-                )
-        return edits
+        is_linked = Q(link__a=near) | Q(link__b=near)
+        if near and (
+            hasattr(near, "uplink") or WanLink.objects.filter(is_linked, pair__gateway_a=gateway).exists()
+        ):
+            raise InvalidInputError("interface", f"{port} is an uplink already.")
+        if self.cleaned_data.get("is_direct"):
+            return self._private_line(port, near, given)
+        public_address = self.cleaned_data.get("public_address", "")
+        return [
+            Edit("wan.uplinks", None, {"gateway": gateway.name, "interface": port, **given}),
+            *self._tunnels(port, given),
+            *(_public_address_edits(gateway, port, public_address) if public_address else ()),
+            *_served_edits(near, public_address),
+        ]
 
-    def _free_names(self, port: str) -> Iterator[str]:
-        stem = f"{self._gateway.site.name[:44]}-{port}".lower()
-        names = (stem + f"-{number}" * (number > 1) for number in count(1))
-        return (name for name in names if not Link.objects.filter(name=name).exists())
+    def _chosen(self) -> tuple[Interface, SitePair]:
+        end = Interface.objects.get(pk=self.cleaned_data["endpoint"])
+        return end, next(pair for pair in self._pairs if pair.gateway_b_id == end.device_id)
+
+    def _private_line(self, port: str, near: Interface | None, values: Data) -> list[Edit]:
+        if not (near and near.addresses):
+            limit = f"A private line needs an address on {port}, and {self._gateway} has reported none."
+            raise InvalidInputError("interface", limit)
+        (end, pair), links = self._chosen(), TunnelEdits()
+        links.change_pair(
+            pair, links.add_to_lines(self._gateway, port, [end], values | {"tunnel_port": None})
+        )
+        return links.edits
+
+    def _tunnels(self, port: str, values: Data) -> list[Edit]:
+        if not self._pairs:
+            return []
+        (chosen, own), tunnels = self._chosen(), TunnelEdits()
+        for pair in self._pairs:
+            is_backup = own.headquarters_rank and pair.headquarters_rank
+            if end := chosen if pair == own else is_backup and _tunnel_end(pair):
+                tunnels.change_pair(
+                    pair, tunnels.add_to_lines(self._gateway, port, [end, *other_lines(end)], values)
+                )
+        return tunnels.edits
 
 
 class UplinkForm(SectionForm):
-    """Changes or removes a link of a branch, together with the others over its port."""
+    """Changes or removes an uplink."""
 
     def extend(self) -> None:
-        """Find those."""
-        branch = self.row.wan.pair.gateway_a
-        port = end_at(self.row, branch.pk)
-        self._links = list(Link.objects.filter(Q(a=port) | Q(b=port), wan__pair__gateway_a=branch))
-        self.heading, self.manual = f"Edit uplink {port}", MANUAL
-        self.page_links = [
-            *self.page_links,
-            ("Address and router", object_url("interfaces", port.pk)),
-            ("Remove", "?delete"),
-        ]
+        """Offer the address at which branches reach it, unless its gateway is only a branch."""
+        if self.row is None:
+            return
+        gateway, port = self.row.gateway, self.row.interface
+        self.heading = f"Edit uplink {port}"
+        self.page_links = [*self.page_links, ("Address and router", object_url("interfaces", port.pk))]
+        if not gateway.pairs_a.exists() or gateway.pairs_b.exists():
+            initial = _public_addresses(gateway)[1].get(port.name, "")
+            self.add_step("Branches", public_address=_public_address_field(initial))
 
     def edits(self) -> list[Edit]:
-        """Change all of them."""
+        """Also change its public address. With a new one, branches can have tunnels to it."""
+        if "public_address" not in self.changed_data or self["public_address"].data is None:
+            return super().edits()
+        end, address = self.row.interface, self.cleaned_data["public_address"]
         return [
             *super().edits(),
-            *(Edit("links", link.pk, self.values()) for link in self._links if link != self.row),
+            *_public_address_edits(self.row.gateway, end.name, address),
+            *_served_edits(end, address),
         ]
 
-    def dependents(self) -> list[str]:
-        """Say where its traffic goes."""
-        return ["Its traffic moves to the other uplinks. Connections that use its provider's address end."]
-
     def deletion(self) -> list[Edit]:
-        """Take them out of their site pairs, and delete them."""
-        gone, edits = (
-            {link.name for link in self._links},
-            [Edit("links", link.pk, None) for link in self._links],
+        """Also remove the tunnels that run over it, or end at it."""
+        rows = WanLink.objects.filter(Q(uplink=self.row) | Q(hub_uplink=self.row)).select_related(
+            "pair", "link"
         )
-        for pair in SitePair.objects.filter(links__link__in=self._links).distinct():
-            seen = {"links": _link_names(pair), "class_avoids": pair.class_avoids}
-            values = {
-                name: [each for each in items if each.rpartition("=")[2] not in gone]
-                for name, items in seen.items()
-            }
-            if not values["links"]:
-                raise InvalidInputError(
-                    "", f"This is the only uplink to {pair.gateway_b}. Add another one first."
-                )
-            edits.append(Edit("wan.site_pairs", pair.pk, values, seen))
-        return edits
-
-
-class BackupForm(ChangeForm):
-    """Adds a backup headquarters."""
-
-    heading, manual = "Add a backup headquarters", "wan/routing.md"
-
-    def __init__(self, data: QueryDict | None, gateway: Device) -> None:
-        super().__init__(data)
-        self._first, *_ = pairs = _pairs(gateway)
-        ends = Interface.objects.filter(
-            device__roles__contains=["wan.gateway"], device__pairs_a=None, device__stands_by=None
-        )
-        choices = _endpoint_choices(ends.exclude(device__in=[pair.gateway_b_id for pair in pairs]))
-        self.fields["endpoint"] = forms.ChoiceField(
-            label="Tunnel endpoint",
-            choices={"": "Select", **choices},
-            help_text="The interface with a public address. Each Internet uplink of this branch gets a tunnel to it.",
-        )
-        self.fields["remote_prefixes"] = ListField(
-            initial=self._first.remote_prefixes,
-            required=False,
-            help_text="The networks that it reaches. One that both headquarters have goes to the one in use.",
-        )
-        if not choices:
-            self.notices = [
-                "There is no other headquarters. Add one under WAN > Add a site, and enrol its gateway."
-            ]
-
-    def apply(self, user: AnyUser, confirmed: str) -> Applied:
-        """Add it through its service."""
-        end = Interface.objects.get(pk=self.cleaned_data["endpoint"])
-        with journal(user, title=self.heading) as recorder:
-            headquarters_add(
-                first=self._first,
-                endpoint=end,
-                remote_prefixes=self.cleaned_data["remote_prefixes"],
-                actor=user,
-            )
-        return Applied(recorder.records, recorder.warnings, change_set=recorder.change_set, is_saved=True)
+        removed, tunnels = defaultdict[SitePair, list[str]](list), TunnelEdits()
+        for row in rows:
+            removed[row.pair].append(row.link.name)
+        for pair, names in removed.items():
+            tunnels.change_pair(pair, removed=names)
+        return [*tunnels.edits, *super().deletion()]

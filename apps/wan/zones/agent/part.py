@@ -6,6 +6,7 @@ import socket
 from dataclasses import replace
 from functools import cache, partial
 
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.dns_views import VIEW_PORTS, View, view_of
 from apps.wan.formats.lan_spec import EndedConnections, LanSpec
 from apps.wan.shared.agent.part import GatewayState, Part
@@ -88,9 +89,10 @@ class ZonesPart(Part):
 
     def _report(self, log: FirewallLog) -> None:
         with contextlib.suppress(OSError):  # the rules matter more than their counters
-            for rows in log.read(with_connections=self.state.settings.lan.counts_usage):
+            hits, denied = log.read(with_connections=self.state.settings.lan.counts_usage)
+            for kind, rows in ((BatchKind.HITS, hits), (BatchKind.DENIED, denied)):
                 for columns in batches_of(rows):
-                    self.context.sample(columns)
+                    self.sampler(kind)(columns)
 
 
 def _has_other_view(query: Connection, view: View | None) -> bool:

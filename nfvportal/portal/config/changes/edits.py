@@ -205,6 +205,8 @@ class _Run:
                 delete = section.undo_creation if edit.is_undo else section.delete
                 delete(row)
             return
+        if row is None and section.is_implied:
+            row = row_by_key(section, key_of(section, edit.values))
         data = section.expand(row, _in_clear(section, row, edit.values) if row else edit.values)
         with related_loaded(section, [data]):
             fields = section.validate(row, data)

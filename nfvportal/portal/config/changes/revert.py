@@ -120,7 +120,8 @@ class Revert:
 
         def accept(applied: Applied) -> bool:
             for each in applied.records:
-                if each.action == "delete" and (each.section, each.object_id) not in deleted:
+                is_asked = (each.section, each.object_id) in deleted
+                if each.action == "delete" and not (is_asked or section_named(each.section, None).is_implied):
                     raise _conflict(each, "was added later and would be deleted too")
             if applied.change_set:
                 ChangeSet.objects.filter(pk=applied.change_set.pk).update(reverts=self.row)

@@ -82,12 +82,21 @@ class StrictSerializer(StrictSerializerMixin, serializers.Serializer[Any]):
 
 
 class StrictModelSerializer(StrictSerializerMixin, serializers.ModelSerializer[Any]):
-    """A model serializer that refuses unknown fields."""
+    """A model serializer that refuses unknown fields.
+
+    ``Meta.fields`` may also name columns of ``Meta.shown_model``. The subclass reads and writes those itself.
+    """
 
     serializer_field_mapping: ClassVar[Any] = {
         **serializers.ModelSerializer.serializer_field_mapping,
         models.FloatField: FiniteFloatField,
     }
+
+    def build_unknown_field(self, field_name: str, model_class: Any) -> Any:
+        """Return the field for a column of ``Meta.shown_model``."""
+        if shown := getattr(self.Meta, "shown_model", None):
+            return self.build_standard_field(field_name, shown._meta.get_field(field_name))
+        return super().build_unknown_field(field_name, model_class)
 
     def build_standard_field(self, field_name: str, model_field: Any) -> Any:
         """Use the fields for rates, ports and MAC addresses where a model field is named as one."""

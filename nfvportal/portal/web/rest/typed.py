@@ -35,8 +35,9 @@ def typed_data(fields: Mapping[str, Any], data: Mapping[str, Any]) -> dict[str, 
 
 def model_default(field: Any) -> Any:
     """Return the default of the column behind a field; ``None`` if there is none."""
-    model = getattr(getattr(field.parent, "Meta", None), "model", None)
-    columns = model._meta.fields if model else ()
+    meta = getattr(field.parent, "Meta", None)
+    models = (getattr(meta, name, None) for name in ("model", "shown_model"))
+    columns = [each for model in models if model for each in model._meta.fields]
     default = next((each.get_default() for each in columns if each.name == field.source), None)
     return None if isinstance(default, Expression) else default
 

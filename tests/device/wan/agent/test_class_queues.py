@@ -3,6 +3,7 @@
 import asyncio
 import re
 import socket
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -175,10 +176,10 @@ def test_a_class_takes_the_addresses_that_dns_tells_for_its_name(family: int, re
         with socket.socket(family, socket.SOCK_DGRAM) as server:
             server.bind((resolver, 53))
             async with asyncio.timeout(PATIENCE_S):
-                while (pairs := names.reconcile([pair])) == [pair]:
+                while (classes := tuple(map(names.watch(pair.classes).get, pair.classes))) == pair.classes:
                     server.sendto(answer("meet.example.com", "10.2.0.9"), (resolver, 9))
                     await asyncio.sleep(0.02)
-        return pairs
+        return [replace(pair, classes=classes)]
 
     queues = ClassQueues()
     queues.reconcile([pair], {})

@@ -9,6 +9,7 @@ from apps.wan.bonding.agent.proxy.former_peers import FormerPeers
 from apps.wan.bonding.agent.proxy.interception import TcpProxy, listens_at
 from apps.wan.bonding.agent.proxy.pinning import Start
 from apps.wan.bonding.engine.link_shares import transfer_start
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.pairs.engine.pair_verdict import WORKING
 from apps.wan.shared.agent.offers import link_marks, offers_of
@@ -33,7 +34,7 @@ class ProxyPart(Part):
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
-        self._proxy = TcpProxy(context.state_dir, context.sample)
+        self._proxy = TcpProxy(context.state_dir, self.sampler(BatchKind.PROXY))
         self._faulty_since_s: dict[tuple[int, str], float] = {}
         self._routed: set[str] = set()
         self._is_backhauled = False

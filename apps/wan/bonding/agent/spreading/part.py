@@ -8,11 +8,13 @@ from itertools import islice
 from typing import Final
 
 from apps.wan.bonding.agent.spreading import rules
+from apps.wan.bonding.engine.flow_links import Bonding, link_choice
 from apps.wan.bonding.engine.link_shares import flow_shares, interleaved
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.shared.agent.exits import exit_of
 from apps.wan.shared.agent.offers import link_marks, offers_of
 from apps.wan.shared.agent.part import GatewayState, Part
+from apps.wan.shared.engine.site_prefixes import containing
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.datapath.linux import netfilter
 from nfvportal.datapath.linux.nftables import NftTable
@@ -51,9 +53,14 @@ class SpreadingPart(Part):
     def explain(self, trace: Trace) -> Mapping[str, object]:
         """Return whether the packet's flow may get another link. A trace leaves out the rules that choose it."""
         pair, link = exit_of(self.state, trace) or (None, None)
-        is_tunnelled = link is not None and link.interface == trace.interface
-        is_flow = trace.packet.protocol != "icmp" and not trace.mark
-        return {"is_spread": True} if pair and pair.spreads_flows and is_tunnelled and is_flow else {}
+        if pair is None or link is None or link.interface != trace.interface or trace.mark:
+            return {}
+        # A packet that the proxy takes does not get here.
+        bonding = Bonding(len(pair.links), pair.spreads_flows, False, pair.has_disjoint_paths)
+        own = trace.packet.source if pair.side == "a" else trace.packet.destination
+        is_single_path = any(containing(own, pair.prefixes_of(index)) for index in pair.single_path)
+        choice = link_choice(bonding, trace.packet.protocol, is_single_path=is_single_path)
+        return {"link_choice": choice} if choice else {}
 
     async def withdraw(self) -> None:
         """Remove the tables."""

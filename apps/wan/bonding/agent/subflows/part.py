@@ -3,6 +3,7 @@
 from collections.abc import Callable, Mapping
 
 from apps.wan.bonding.agent.subflows.observer import Subflows
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.shared.agent.part import GatewayState, Part
 from nfvportal.agent.role import RoleContext
@@ -21,7 +22,7 @@ class SubflowsPart(Part):
         self, context: RoleContext, state: GatewayState, mapping_of: Callable[[int], Mapping[int, str]]
     ) -> None:
         super().__init__(context, state)
-        self._subflows = Subflows(mapping_of, context.sample)
+        self._subflows = Subflows(mapping_of, self.sampler(BatchKind.SUBFLOWS))
 
     async def reconcile(self) -> None:
         """Keep the rules of the running pairs."""

@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from apps.wan.diagnostics.engine.diagnosis import Result
+from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.shared.agent.echo import HEADER_BYTES, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE
 from apps.wan.shared.agent.sources import lan_source
 from apps.wan.shared.engine.addresses import version_of
+from apps.wan.zones.engine.rules import TRUSTED
 from nfvportal.datapath.linux.icmp import echo_request
 from nfvportal.datapath.linux.netlink import family_of
 from nfvportal.datapath.linux.uplinks import interface_addresses
@@ -61,7 +63,7 @@ def ping(address: str, *, source: str = "", interface: str = "", size_bytes: int
     return rtts_ms
 
 
-def check_ping(pair: PairSpec, host: str, lan_prefixes: Sequence[str]) -> Iterator[Result]:
+def check_ping(pair: PairSpec | None, host: str, lan_prefixes: Sequence[str]) -> Iterator[Result]:
     """Ping the operator's host; from the gateway's LAN address if the host is at the other site."""
     if not host:
         return
@@ -71,12 +73,14 @@ def check_ping(pair: PairSpec, host: str, lan_prefixes: Sequence[str]) -> Iterat
         fix = "Check the spelling, and the DNS results."
         yield Result("ping", "failed", f"{host} cannot be resolved: {error.strerror}.", fix)
         return
-    source = lan_source(pair, address, lan_prefixes)
+    source = lan_source(pair, address, lan_prefixes) if pair else ""
     target = host if host == address else f"{host} ({address})"
     try:
         rtts_ms = ping(address, source=source)
     except OSError:
-        fix = "Check the gateway's uplinks and routes, and the site pair's remote prefixes."
+        fix = "Check the gateway's uplinks and routes" + (
+            ", and the site pair's remote prefixes." if pair else "."
+        )
         yield Result("ping", "failed", f"The gateway has no route to {target}.", fix)
         return
     message = f"{target} replied to {len(rtts_ms)} of {PING_COUNT} pings{f' from {source}' if source else ''}"
@@ -88,7 +92,9 @@ def check_ping(pair: PairSpec, host: str, lan_prefixes: Sequence[str]) -> Iterat
     yield Result("ping", "warning" if fix else "ok", f"{message}, RTT {min(rtts_ms):.1f} ms.", fix)
 
 
-def check_dns(pair: PairSpec, lan_prefixes: Sequence[str], cut_off: Sequence[str] = ()) -> Iterator[Result]:
+def check_dns(
+    pair: PairSpec | None, lan_prefixes: Sequence[str], cut_off: Sequence[str] = ()
+) -> Iterator[Result]:
     """Query the gateway's own name servers, and those that it announces by DHCP.
 
     Args:
@@ -99,9 +105,11 @@ def check_dns(pair: PairSpec, lan_prefixes: Sequence[str], cut_off: Sequence[str
     if not own:
         yield Result("dns", "warning", "The gateway has no name server.", f"Add one to {RESOLV_CONF}.")
     servers = [(server, "", str(RESOLV_CONF)) for server in own[:MAX_RESOLVERS]]
-    servers += [
-        (each, lan_source(pair, each, lan_prefixes), "the DHCP name servers") for each in pair.name_servers
-    ]
+    if pair:
+        servers += [
+            (each, lan_source(pair, each, lan_prefixes), "the DHCP name servers")
+            for each in pair.name_servers
+        ]
     for server, source, origin in servers:
         code = _response_code(server, source)
         if code == 0:
@@ -119,6 +127,17 @@ def check_dns(pair: PairSpec, lan_prefixes: Sequence[str], cut_off: Sequence[str
             name = {SERVFAIL: "SERVFAIL", 3: "NXDOMAIN", 5: "REFUSED"}.get(code, f"error {code}")
             fix = f"Check its upstream servers and access list, or replace it in {origin}."
             yield Result("dns", "warning", f"Name server {server} returns {name} for the DNS root.", fix)
+
+
+def check_resolver(lan: LanSpec) -> Iterator[Result]:
+    """Query the resolver that the hosts use. Unlike the system's name servers, it follows the working provider."""
+    trusted = [each for each in lan.networks if each.zone == TRUSTED and lan.has_resolver]
+    for address in (each.address.partition("/")[0] for each in trusted[:1]):
+        if _response_code(address, "") == 0:
+            yield Result("dns", "ok", f"The hosts' resolver at {address} resolves public names.")
+        else:
+            fix = "Check Internet access on the WAN tab, and the name servers on the LAN tab."
+            yield Result("dns", "warning", f"The hosts' resolver at {address} resolves no public names.", fix)
 
 
 def _uplink_to(server: str, uplinks: Sequence[str]) -> str:

@@ -22,7 +22,7 @@ from apps.wan.diagnostics.agent.checks.firewall_checks import (
     check_translation,
     traffic_of,
 )
-from apps.wan.diagnostics.agent.checks.host_checks import check_dns, check_ping
+from apps.wan.diagnostics.agent.checks.host_checks import check_dns, check_ping, check_resolver
 from apps.wan.diagnostics.agent.checks.lan_checks import check_lan
 from apps.wan.diagnostics.agent.checks.link_checks import (
     ObservedLink,
@@ -35,12 +35,14 @@ from apps.wan.diagnostics.agent.checks.link_checks import (
 )
 from apps.wan.diagnostics.engine.diagnosis import MAX_RESULTS, Result
 from apps.wan.diagnostics.engine.firewall import Table
-from apps.wan.formats.gateway_spec import CheckRequest
+from apps.wan.formats.gateway_spec import SITE, CheckRequest
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.pairs.engine.pair_verdict import RECEIVING
 from apps.wan.shared.agent.part import GatewayState, Part
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.datapath.linux.nft_state import generation
+from nfvportal.datapath.linux.uplinks import INTERNET
 
 logger = logging.getLogger(__name__)
 WATCH_EVERY_S = 10.0
@@ -102,7 +104,9 @@ class DiagnosticsPart(Part):
             key = min(pending)
             request = self._requests[key]
             asked = self.state.due.get(request.pair)
-            if asked is None or asked.spec is None:
+            if request.pair == SITE:
+                results = await asyncio.to_thread(self._check_own_site, request)
+            elif asked is None or asked.spec is None:
                 reason = (asked.problem or asked.error) if asked else "it is the standby"
                 message = f"This gateway does not serve the site pair: {reason}."
                 results = [Result("tunnel", "failed", message, "Correct that, and run the checks again.")]
@@ -161,11 +165,11 @@ class DiagnosticsPart(Part):
     def _check_all(self, pair: PairSpec, state: Mapping[str, Any], request: CheckRequest) -> list[Result]:
         facts = {each.link: each for each in self.state.tunnels}
         states = {each["name"]: each for each in state.get("links", ())}
-        down = self.state.down_providers()
-        cut_off = [link.tunnel.underlay for link in pair.links if link.tunnel and link.name in down]
+        cut_off = sorted(self.state.down_providers())
         # Generators: each runs when a worker reads it.
         checks = [
             ("dns", iter([NO_DNS]) if request.is_lab else check_dns(pair, request.lan_prefixes, cut_off)),
+            ("dns", iter(()) if request.is_lab else check_resolver(self.state.settings.lan)),
             ("ping", check_ping(pair, request.host, request.lan_prefixes)),
             ("firewall", self._check_firewall(pair)),
             ("lan", self._check_site()),
@@ -180,10 +184,27 @@ class DiagnosticsPart(Part):
             checks.append(
                 ("tunnel", self._check_link(seen, (request.outside or {}).get(link.name, ""), cut_off))
             )
-        with ThreadPoolExecutor(len(checks)) as pool:
-            return [
-                result for results in pool.map(lambda each: _completed(*each), checks) for result in results
+        return _in_parallel(checks)
+
+    def _check_own_site(self, request: CheckRequest) -> list[Result]:
+        """Run the checks of a gateway that is no branch."""
+        cut_off = sorted(self.state.down_providers())
+        return _in_parallel(
+            [
+                *(("uplink", self._check_uplink(each, cut_off)) for each in self.state.own_uplinks),
+                ("dns", check_dns(None, (), cut_off)),
+                ("dns", check_resolver(self.state.settings.lan)),
+                ("ping", check_ping(None, request.host, ())),
+                ("lan", self._check_site()),
+                ("conntrack", check_conntrack()),
             ]
+        )
+
+    def _check_uplink(self, uplink: UplinkSpec, cut_off: Collection[str]) -> Iterator[Result]:
+        result = check_uplink(uplink.name, INTERNET[4], uplink.router, pings_router=uplink.name in cut_off)
+        yield _cut_off(uplink.name) if uplink.name in cut_off and result.status != "failed" else result
+        if mtu_bytes := self.state.provider_mtus().get(uplink.name):
+            yield Result("mtu", "ok", f"The path MTU through {uplink.name} is {mtu_bytes} bytes.")
 
     def _check_link(self, seen: ObservedLink, outside: str, cut_off: Collection[str]) -> Iterator[Result]:
         results = [check_uplink(*seen.path, pings_router=not seen.is_working)]
@@ -192,13 +213,11 @@ class DiagnosticsPart(Part):
             results += [*check_nat(seen, outside), *(obstacles or check_tunnel(seen)), *check_mtu(seen)]
         else:
             results.append(Result("tunnel", "skipped", "NAT, tunnel and MTU checks need a working uplink."))
-        if mtu_bytes := self.state.provider_mtus().get(seen.link.name):
+        if mtu_bytes := self.state.provider_mtus().get(seen.link.uplink):
             message = f"The path MTU to the Internet is {mtu_bytes} bytes. Break-out is limited to that."
             results.append(Result("mtu", "ok", message))
         if seen.path[0] in cut_off and results[0].status != "failed":
-            message = f"{seen.path[0]} is up, but its provider does not reach the Internet."
-            fix = "Check the modem, the provider, and the health check targets on the WAN tab."
-            results[0] = Result("uplink", "failed", message, fix)
+            results[0] = _cut_off(seen.path[0])
         results += check_endpoint_name(seen, self.state.unresolved_names())
         yield from (replace(each, links=(seen.link.name,)) for each in results)
 
@@ -209,6 +228,16 @@ class DiagnosticsPart(Part):
             yield from check_proxy(tables, each) if each.is_proxied and self.state.is_proxying else ()
         results = [result for each in traffic for result in check_forwarding(tables, each)]
         yield from results or [Result("firewall", "ok", "No forward chain drops the site's traffic.")]
+
+
+def _cut_off(uplink: str) -> Result:
+    fix = "Check the modem, the provider, and the health check targets on the WAN tab."
+    return Result("uplink", "failed", f"{uplink} is up, but its provider does not reach the Internet.", fix)
+
+
+def _in_parallel(checks: Sequence[tuple[str, Iterable[Result]]]) -> list[Result]:
+    with ThreadPoolExecutor(len(checks)) as pool:
+        return [result for results in pool.map(lambda each: _completed(*each), checks) for result in results]
 
 
 def _obstacles(seen: ObservedLink, tables: Sequence[Table]) -> list[Result]:

@@ -110,19 +110,15 @@ class Tools:
         return dns_lookup(asked.target, servers[:MAX_NAME_SERVERS], by)
 
     def _uplink(self, name: str, version: int) -> tuple[Uplink, Exit]:
-        links = [
-            link
-            for pair in self._state.running
-            for link in pair.links
-            if link.tunnel and link.tunnel.underlay == name
-        ]
-        # The link that has the provider's routes comes first.
-        links.sort(key=lambda link: link.name not in self._state.uplinks.links)
-        if not links or not (tunnel := links[0].tunnel):
+        marks = {each.name: provider_mark(each) for each in self._state.own_uplinks}
+        tunnels = (link.tunnel for pair in self._state.running for link in pair.links)
+        routers = {each.underlay: each.router for each in tunnels if each}
+        routers |= {each.name: each.router for each in self._state.own_uplinks}
+        if name not in routers:
             raise InvalidInputError("uplink", f"{name} is no Internet uplink of this gateway")
-        if (uplink := find_uplink(name, INTERNET[version], tunnel.router)) is None:
+        if (uplink := find_uplink(name, INTERNET[version], routers[name])) is None:
             raise InvalidInputError("", f"{name} is down, or has no IPv{version} address or router")
-        return uplink, Exit(name, provider_mark(tunnel) if version == 4 else 0, uplink.source)
+        return uplink, Exit(name, marks.get(name, 0) if version == 4 else 0, uplink.source)
 
     def _link(self, name: str) -> tuple[PairSpec, GatewayLink]:
         for pair in self._state.running:

@@ -29,9 +29,8 @@ class ForwardingPart(Part):
     async def reconcile(self) -> None:
         """Turn forwarding on, unless protecting rules are missing. The part that lacks them reports why."""
         settings = self.state.settings
-        if not (
-            self.state.described or settings.lan != NO_LAN or settings.standby or settings.bgp.neighbours
-        ):
+        is_router = settings.lan != NO_LAN or settings.internet or settings.standby or settings.bgp.neighbours
+        if not (self.state.described or is_router):
             await self.withdraw()  # only the firewall is left
         elif not self.state.unprotected:
             await asyncio.to_thread(self._turn_on)
@@ -40,6 +39,10 @@ class ForwardingPart(Part):
         """Return the running pairs."""
         return self.state.running
 
+    def serves_site(self) -> bool:
+        """Whether the gateway routes to the Internet."""
+        return self.state.settings.internet is not None
+
     async def withdraw(self) -> None:
         """Turn off what it turned on."""
         restore_sysctls(read_json(self._record, {}))
@@ -47,7 +50,9 @@ class ForwardingPart(Part):
 
     def _turn_on(self) -> None:
         links = [link for pair in self.state.running for link in pair.links]
-        versions = (4, 6) if any(link.peer6 for link in links) else (4,)
+        settings = self.state.settings
+        has_own_ipv6 = settings.internet and any(each.address6 for each in settings.lan.networks)
+        versions = (4, 6) if has_own_ipv6 or any(link.peer6 for link in links) else (4,)
         off = {FORWARDING[each]: "0" for each in versions if read_sysctl(FORWARDING[each]) == "0"}
         forward_ipv4({link.interface for link in links})
         if 6 in versions:

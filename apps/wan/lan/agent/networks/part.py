@@ -8,6 +8,7 @@ from math import inf
 from typing import Final
 
 from apps.wan.diagnostics.engine.diagnosis import Result
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.lan_spec import NO_LAN
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.lan.agent.networks.dhcp import DhcpServer
@@ -124,7 +125,7 @@ class DhcpPart(Part):
             rows = [
                 [host.mac, host.address, host.name, expiry - now_s] for host, expiry in parse_leases(text)
             ]
-            self.context.sample({"at_s": [round(time.time(), 3)], "leases": [rows]})
+            self.sampler(BatchKind.LEASES)({"at_s": [round(time.time(), 3)], "leases": [rows]})
 
 
 def _rejection(setting: str) -> Result:

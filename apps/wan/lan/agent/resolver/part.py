@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from apps.wan.diagnostics.engine.diagnosis import Result
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.dns_views import running_views, view_of
 from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.tools import HostLookup, HostResolution
@@ -127,7 +128,7 @@ class ViewsPart(Part):
     def _reconcile(self, lan: LanSpec, upstream: Upstream) -> None:
         with contextlib.suppress(OSError):  # blocking matters more than its log
             for columns in batches_of(self._log.read(self._policies if lan.counts_usage else {})):
-                self.context.sample(columns)
+                self.sampler(BatchKind.BLOCKED)(columns)
         has_unbound = not lan.filters or _has_unbound()
         if self._source != (source := (lan, upstream, self.state.lists, has_unbound)):
             self._lay_out(lan, upstream, follows_cnames=has_unbound)

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from heapq import nlargest
 from typing import Any, Final
 
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.lan_spec import MAX_TALKERS
 from apps.wan.lan.agent.usage.hosts import seen_hosts
 from apps.wan.shared.agent.counters import growth
@@ -72,11 +73,11 @@ class UsagePart(Part):
                 logger.warning("could not read the usage counters: %s", error)
                 continue
             interval_s, last_s = time.monotonic() - last_s, time.monotonic()
-            self.context.sample(
+            self.sampler(BatchKind.USAGE)(
                 {"at_s": [round(time.time(), 3)], "interval_s": [round(interval_s, 3)], **columns}
             )
             for batch in batches_of(hosts):
-                self.context.sample(batch)
+                self.sampler(BatchKind.HOSTS)(batch)
 
     def _largest(self, kind: str) -> list[list[Any]]:
         """Return address, bytes down and bytes up since the last call, of the largest."""

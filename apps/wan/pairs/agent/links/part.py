@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping
 from operator import attrgetter
 from typing import Final
 
+from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.gateway_spec import AskedPair
 from apps.wan.formats.link_feedback import Feedback, feedback_of
 from apps.wan.formats.pair_spec import PairSpec
@@ -50,7 +51,7 @@ class LinksPart(Part):
         self._report_state = report_state
         self._profiles = StallProfiles(context.state_dir)
         self._samples, self._data = LinkSamples(state), CarriedData()
-        self._arrivals = ArrivalHistory(self._data, context.sample)
+        self._arrivals = ArrivalHistory(self._data, self.sampler(BatchKind.ARRIVALS))
         self._pings = PeerPings(context.emit)
         self._loop: asyncio.AbstractEventLoop
         self._reported_rates: dict[str, Rates] = {}
@@ -108,7 +109,7 @@ class LinksPart(Part):
         prober = Prober(
             self.rerouter,
             self._arrivals,
-            lambda windows: self.context.sample(self._samples.columns(windows)),
+            lambda windows: self.sampler(BatchKind.LINKS)(self._samples.columns(windows)),
             self._report_state,
         )
         self.state.pair_states, self.state.report_soon = prober.states, prober.ask_state
@@ -203,7 +204,7 @@ class LinksPart(Part):
                     bps if bps < most else None for bps, most in zip(new.rates, link.rates, strict=True)
                 )
                 row = {"at_s": round(time.time(), 3), "link": link.name, "up_bps": up, "down_bps": down}
-                self.context.sample({name: [value] for name, value in row.items()})
+                self.sampler(BatchKind.RATES)({name: [value] for name, value in row.items()})
 
     def _emit(self, event: str, data: Mapping[str, object], at_s: float) -> None:
         """Pass on an event of a pair. Runs on the probing thread."""

@@ -21,8 +21,10 @@ _DROP: Final = 'drop comment "traffic between sites must not leave an uplink une
 _REPLIES: Final = f"meta mark {PROVIDER_MARKS} ct direction reply accept"
 
 
-def guard_text(pairs: Collection[PairSpec], uplinks: Collection[str], table: str = TABLE) -> str:
-    """Return the tables; empty without uplinks."""
+def guard_text(
+    pairs: Collection[PairSpec], uplinks: Collection[str], table: str = TABLE, *, is_managed: bool = False
+) -> str:
+    """Return the tables; empty without uplinks. ``is_managed``: the gateway has an Internet policy of its own."""
     branches = [prefix for pair in pairs for prefix in pair.branch_prefixes]
     remote = [prefix for pair in pairs for prefix in site_prefixes(pair)]
     lines = []
@@ -37,7 +39,7 @@ def guard_text(pairs: Collection[PairSpec], uplinks: Collection[str], table: str
                     "to_uplink",
                     "",
                     f"{family} daddr @branches {_DROP}",
-                    _REPLIES if any(pair.internet for pair in pairs) else "",
+                    _REPLIES if is_managed or any(pair.internet for pair in pairs) else "",
                     f"{family} saddr @branches {family} daddr @remote {_DROP}",
                 ),
                 "}",

@@ -11,14 +11,13 @@ from apps.wan.pairs.agent.tunnels.guard import TABLE, guard_text
 from apps.wan.pairs.agent.tunnels.interfaces import Tunnels
 from apps.wan.pairs.engine.pair_verdict import RECEIVING
 from apps.wan.shared.agent.part import GatewayState, Part
-from apps.wan.shared.agent.uplinks import find_uplinks
 from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import RoleContext
 from nfvportal.datapath.linux.nftables import NftTable
 
 
 class TunnelsPart(Part):
-    """Keeps the tunnels, and finds the uplinks below them."""
+    """Keeps the tunnels."""
 
     name = "tunnels"
 
@@ -75,12 +74,11 @@ class TunnelsPart(Part):
 
     def _install(self, pairs: Sequence[PairSpec]) -> None:
         known = self.state.specs_of(self.state.asked)
-        self.state.uplinks = find_uplinks(known)
         try:
             self._tunnels.reconcile([link for pair in pairs for link in pair.links], self.state.key_path)
         finally:
             with self.protecting():
-                uplinks = self.state.uplinks.networks
-                self._table.ensure(guard_text(known, uplinks))
+                uplinks, is_managed = self.state.uplinks.networks, bool(self.state.settings.internet)
+                self._table.ensure(guard_text(known, uplinks, is_managed=is_managed))
                 if known or not self.state.asked:  # without a valid spec, the last one stays
-                    self._guard.ensure(guard_text(known, uplinks, self._guard.table))
+                    self._guard.ensure(guard_text(known, uplinks, self._guard.table, is_managed=is_managed))

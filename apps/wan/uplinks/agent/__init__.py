@@ -1,0 +1,1 @@
+"""Finds the interfaces that lead to providers."""

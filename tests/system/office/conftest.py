@@ -1,0 +1,12 @@
+"""The office of ``docs/wan/guide.md``."""
+
+import pytest
+
+from tests.bed.agents import new_bed
+from tests.bed.offices import one_office
+
+
+@pytest.fixture(scope="package")
+def whole_bed():
+    with new_bed(one_office) as bed:
+        yield bed
