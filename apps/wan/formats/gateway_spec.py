@@ -213,7 +213,9 @@ def write_gateway_spec(pairs: Iterable[AskedPair], settings: GatewaySettings) ->
 
 def parse_settings(spec: Mapping[str, Any]) -> GatewaySettings:
     """Return the gateway's own settings, or raise ``InvalidInputError``."""
-    return read_record(GatewaySettings, "", {key: each for key, each in spec.items() if each is not None})
+    of_its_pair = () if "pairs" in spec else ("internet", "classes")
+    own = {key: each for key, each in spec.items() if each is not None and key not in of_its_pair}
+    return read_record(GatewaySettings, "", own)
 
 
 def parse_pair_spec(spec: Mapping[str, Any], number: int = UNNUMBERED, name: str = "") -> PairSpec:

@@ -82,12 +82,12 @@ class _Link:
 
 
 class LinkMeters:
-    """Takes the configured bandwidth of each link, by name."""
+    """Takes the configured bandwidth of each link, by name, and ``own_queue_s`` of ``RateControl``."""
 
-    def __init__(self, ceilings: Mapping[str, Rates]) -> None:
+    def __init__(self, ceilings: Mapping[str, Rates], own_queue_s: float = math.inf) -> None:
         self._links = {
-            name: _Link(_Direction(RateControl(up), up), _Direction(RateControl(down), down))
-            for name, (up, down) in ceilings.items()
+            name: _Link(*(_Direction(RateControl(bps, own_queue_s), bps) for bps in rates))
+            for name, rates in ceilings.items()
         }
 
     def hear(self, probe: ProbeHeard) -> bool:

@@ -18,6 +18,8 @@ from nfvportal.common.probe_exchange import ProbeHeard
 WINDOW_S, LOST_AFTER_S = 1.0, 2.0
 # Without traffic, a longer RTT is no queue of ours. The base follows it by this share with each reply.
 FOLLOW_SHARE: Final = 0.1
+# Pings are too rare to see a queue rise: it can fill between two of them.
+OWN_QUEUE_S: Final = 0.1
 
 
 @dataclass(slots=True)
@@ -32,12 +34,11 @@ class PingMeter:
 
     def __init__(self, name: str, ceiling: Rates) -> None:
         self.name, self.ceiling, self.condition = name, ceiling, LinkCondition()
-        self._meters = LinkMeters({name: ceiling})
+        self._meters = LinkMeters({name: ceiling}, OWN_QUEUE_S)
         self._pings: deque[_Ping] = deque()
         self._rtts_s: list[float] = []
-        self._bases_s: dict[
-            str, tuple[float, float]
-        ] = {}  # by target: the RTT of the empty line, and its time
+        # By target: the RTT of the empty line, and its time.
+        self._bases_s: dict[str, tuple[float, float]] = {}
         self._load = Rates(0, 0)
         # The time and both counters at the last step, and at the start of the window.
         self._last: tuple[float, int, int] | None = None

@@ -54,11 +54,13 @@ class RateControl:
     """Call ``step`` at most every ``STEP_S``.
 
     Attributes:
+        own_queue_s: a longer queue counts as ours without having been seen to rise, if there is traffic.
         capacity_bps: the estimate.
         shaper_bps: what may be sent now. Neither exceeds ``ceiling_bps``.
     """
 
     ceiling_bps: float
+    own_queue_s: float = math.inf
     capacity_bps: float = field(init=False)
     shaper_bps: float = field(init=False)
     _base_s: float = math.inf
@@ -125,7 +127,8 @@ class RateControl:
             run.delivered_bps = delivered_bps
         run.delivered_bps += (delivered_bps - run.delivered_bps) * min(1.0, elapsed_s / MEAN_OVER_S)
         was_full = now_s - self._busy_s < BUSY_MEMORY_S
-        run.is_ours |= self.is_busy and (was_full or run.rise_count >= RISE_COUNT)
+        has_built_up = run.rise_count >= RISE_COUNT or queue_s > self.own_queue_s
+        run.is_ours |= self.is_busy and (was_full or has_built_up)
         is_flat = now_s - run.flat_since_s > FLAT_S + queue_s
         if not run.is_ours:
             self._base_s += queue_s * min(1.0, elapsed_s / FOLLOW_S)
