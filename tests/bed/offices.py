@@ -7,7 +7,7 @@
 Each provider's router passes all that comes from outside to the gateway, and queues uploads for half a second.
 """
 
-from tests.bed.internet import WEB, masquerade
+from tests.bed.internet import UNBONDED, WEB, masquerade
 from tests.bed.network import (
     NAME_SERVER,
     add_machines,
@@ -75,7 +75,7 @@ def wait_uplinks(operator, name, **states):
 
 
 def headquarters_make(bed):
-    """Connect the office ``lyon`` to ``paris``, and add ``nice`` as its branch. Both must have been added before."""
+    """Connect the office ``lyon`` to ``paris``, and add ``nice`` as a new branch."""
     operator = bed.operator
     for line, row in enumerate(uplinks(operator, "paris").values(), 1):
         rates = {"capacity_bps": DOWNLOAD_MBPS[line], "upload_bps": UPLOAD_MBPS[line]}
@@ -84,6 +84,7 @@ def headquarters_make(bed):
     endpoint = operator.row("inventory/interfaces", {"device": "paris-gw", "name": "wan1"})["id"]
     operator.submit("/wan/gateways/paris-gw/branches/add/", branch="lyon-gw", endpoint=endpoint)
     branch = {"headquarters": "paris-gw", "internet_end": "wan1", "internet_links": "wan1 50"}
+    branch |= dict.fromkeys(UNBONDED, "on")  # as the form preselects them
     bed.enrol("nice-gw", operator.add_site(name="nice", interface="lan0", address="10.13.1.1/24", **branch))
     lease_take("nice")
     operator.wait_up()
@@ -112,7 +113,7 @@ def _add_provider(name, line):
     attach(provider, "up0", f"{head}.{last}/30", "net", provider, f"{head}.{int(last) - 1}")
     attach(f"{name}-gw", f"wan{line}", f"{own}/24", provider, "down0", router, is_default=False)
     ip(f"{name}-gw", f"route add default via {router} metric {line}00")
-    ip(provider, f"route add 10.0.0.0/8 via {own}")
+    ip(provider, f"route add 10.{OFFICES[name]}.0.0/16 via {own}")
     masquerade(provider, "up0")
     exposed = f"type nat hook prerouting priority dstnat; iifname up0 dnat to {own};"
     nft(provider, f"table ip provider {{ chain exposed {{ {exposed} }}; }}")

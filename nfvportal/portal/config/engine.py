@@ -44,7 +44,7 @@ class Run:
 
     Each pass tries the pending deletions, last section first, and then the pending saves. What fails is tried again
     while a pass makes progress. So a new object can take over a unique value from a pruned one, and an object is pruned
-    once its users have moved away.
+    once its users have moved away. Implied objects are pruned after the saves, which may have taken them over.
     """
 
     def __init__(self, bundle: Bundle, actor: Actor, options: Options) -> None:
@@ -63,7 +63,9 @@ class Run:
             ConfigError: lists every problem that was found.
         """
         self._plan()
-        workers: list[Pruner | Saver] = [*reversed(self._pruners), *self._savers]
+        first = [each for each in reversed(self._pruners) if not each.section.is_implied]
+        last = [each for each in reversed(self._pruners) if each.section.is_implied]
+        workers: list[Pruner | Saver] = [*first, *self._savers, *last]
         self._total = pending = self._pending()
         for _ in range(MAX_PASSES):
             for worker in workers:

@@ -39,8 +39,8 @@ class Pruner:
         self.section, self._sections, self._outcome = section, sections, outcome
         self.problems: list[Problem] = []
         self.pending: dict[Any, Data] = {}
-        # Of an implied section: those that may become prunable once the later sections have been pruned.
-        self._held: list[Any] = []
+        # Of an implied section: those whose owners the other sections may yet add or prune.
+        self._undecided: list[Any] = []
         for row in section.rows() if only is None else section.rows_named(only):
             data = stored_data(section, row)
             key = key_of(section, data)
@@ -48,8 +48,8 @@ class Pruner:
                 continue
             if section.is_prunable(row):
                 self.pending[row.pk] = data
-            elif section.is_implied:
-                self._held.append(row.pk)
+            if section.is_implied:
+                self._undecided.append(row.pk)
         # No document needs to list these, so they go with what they refer to.
         model = section.rows().model
         self._unlisted = {
@@ -73,9 +73,9 @@ class Pruner:
     def run(self, step: Callable[[], None]) -> None:
         """Try every pending deletion once; call ``step`` after each part of the work."""
         self.problems = []
-        released = filter(self.section.is_prunable, self.section.rows().filter(pk__in=self._held))
-        self.pending |= {row.pk: stored_data(self.section, row) for row in released}
-        self._held = []
+        if self._undecided:
+            free = filter(self.section.is_prunable, self.section.rows().filter(pk__in=self._undecided))
+            self.pending, self._undecided = {row.pk: stored_data(self.section, row) for row in free}, []
         if not self.pending:
             return
         with self.section.batch(len(self.pending)):

@@ -1,9 +1,5 @@
 """One office with every default, which then becomes a headquarters. ``tests/timing`` has its gaps and delays."""
 
-import re
-
-from django.utils.html import strip_tags
-
 from tests.bed.faults import black_hole
 from tests.bed.internet import WEB
 from tests.bed.network import Host, socket_of
@@ -47,13 +43,21 @@ def test_a_host_browses_and_a_failed_line_is_one_alarm_that_the_report_counts(op
     wait_uplinks(operator, "paris", wan1="up", wan2="up")
     assert len(operator.rows("alarms")) == 1
 
-    def failures():
-        rows = re.findall(r"<tr.*?</tr>", operator.page("/wan/report/"), re.DOTALL)
-        return [strip_tags(row).split() for row in rows if f"paris-gw:{port}" in row]
+    links = operator.get("wan/report")["links"]
+    assert [(row["link"], row["failure_count"]) for row in links if row["down_s"]] == [
+        (f"paris-gw:{port}", 1)
+    ]
 
-    (row,) = operator.wait(failures, "the report has the line")
-    assert "1" in row
-    assert "100" not in row
+
+def test_the_checks_and_tools_know_each_uplink(operator):
+    path = "wan/gateways/paris-gw/troubleshoot"
+    operator.call(path, host=WEB)
+    results = operator.wait(lambda: operator.get(path)["results"], "the checks end")
+    assert [row["status"] for row in results if row["check"] in ("uplink", "ping")] == ["ok"] * 3
+    trace = {"gateway": "paris-gw", "tool": "traceroute", "arguments": {"target": WEB, "uplink": "wan2"}}
+    path = f"wan/tool-runs/{operator.call('wan/tool-runs', **trace)['id']}"
+    hops = operator.wait(lambda: operator.get(path)["result"], "the traceroute ends")["hops"]
+    assert hops[0]["address"] == "192.168.2.1"
 
 
 def test_providers_reach_nothing_but_a_port_forward(operator):

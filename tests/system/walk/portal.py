@@ -190,7 +190,8 @@ class Portal:
             if (row["state"] not in ("down", "unknown")) != works:
                 found.append(f"link {name} {row['state']}")
         for row in self.rows("wan/uplink-status/"):
-            if (row["state"] == "up") != (int(row["interface"][-1]) in working(state, row["gateway"])):
+            works = int(row["interface"][-1]) in working(state, row["gateway"])
+            if row["state"] not in ("up" if works else "down", "not checked"):
                 found.append(f"uplink {row['gateway']}:{row['interface']} {row['state']}")
         for row in self.rows("chains/chains/"):
             if row["status"] != "live" or row["deployment"]["chain_version"] != row["version"]:

@@ -215,6 +215,8 @@ class Walk:
             return True  # the chains and networks of a large file change one after the other
         if names & {*SPARES, "standby"} or ("deleted" in names and flow.destination != WEB):
             return True
+        if "hq.internet" in changed and flow.destination == WEB:
+            return True  # the headquarters may choose another line
         if "flush" in names:
             return True  # packets go astray until the repair
         if flow.port == TRANSLATED and names & {"nat", "attachment"}:

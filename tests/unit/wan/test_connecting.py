@@ -168,6 +168,16 @@ def test_an_export_has_each_fact_once_and_rebuilds_both_sites(admin, lyon):
     assert (tunnels(), router_of("paris-gw")) == before
 
 
+def test_a_file_that_connects_an_office_and_prunes_keeps_its_uplinks(admin, lyon):
+    before, rows = router_of("lyon-gw"), set(Uplink.objects.all())
+    connect(admin)
+    document = config_export()
+    revert(admin)
+    assert not SitePair.objects.exists()
+    assert not [each for each in apply(document, prune=True) if each.startswith("delete")]
+    assert (router_of("lyon-gw"), set(Uplink.objects.all())) == (before, rows)
+
+
 def test_a_new_branch_and_a_new_line_get_their_tunnels(admin):
     branch_add(admin, "shop", 14, headquarters="paris-gw", remote_networks="", internet_links="eth1 50")
     assert tunnels() == [("eth1", "wan1", False), ("eth1", "wan2", True)]

@@ -13,4 +13,4 @@ from nfvportal.portal.config.section import SystemActor, section_named
 def test_it_names_the_loss_of_internet_access(admin, mode, is_lost):
     WanSettings.objects.update(internet_access=mode)
     lines = section_named("wan.site_pairs", SystemActor("")).dependents(SitePair.objects.get())
-    assert ("is turned off" in " ".join(lines)) == is_lost
+    assert ("Internet traffic" in " ".join(lines)) == is_lost
