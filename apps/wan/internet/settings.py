@@ -13,6 +13,7 @@ from apps.wan.internet.engine.policy import (
     parse_targets,
 )
 from apps.wan.shared.settings import Setting, settings_of
+from nfvportal.common.inputs.records import OMIT
 
 GROUP: Final = "Internet"
 
@@ -20,6 +21,16 @@ GROUP: Final = "Internet"
 @dataclass(frozen=True, kw_only=True)
 class InternetOptions:
     """Those that the agent gets as they are."""
+
+    internet_answers_ping: Annotated[
+        bool,
+        Setting(
+            "answer ping from providers",
+            "Reply to ping on the gateway's Internet uplinks, for monitoring from outside.",
+            GROUP,
+        ),
+        OMIT,
+    ] = False
 
 
 @dataclass(frozen=True, kw_only=True)

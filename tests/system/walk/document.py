@@ -34,6 +34,7 @@ IMPLIED = ("wan.uplinks", "wan.wan_settings")
 GATEWAY_DEFAULTS = {
     "internet_access": "local",
     "internet_fallback": False,
+    "internet_answers_ping": False,
     "internet_classes": [],
     "measures_rates": True,
     "internet_balances": True,
@@ -182,6 +183,7 @@ def _gateway_settings(own):
     return {
         "internet_access": own["internet"],
         "internet_fallback": own["fallback"],
+        "internet_answers_ping": own["ping"],
         "internet_classes": [f"{name}={mode}" for name, mode in own["classes"].items()],
         "traffic_classes": ["voice", "bulk"] * own["qos"],
         "class_matches": [f"voice=udp:{UDP}", f"bulk=tcp:{TCP}"],

@@ -88,6 +88,7 @@ def cable(bed):
         "net",
         "table ip nat { chain out { type nat hook postrouting priority 100; oifname portal masquerade; }; }",
     )
+    sh("net", "sysctl -qw net.ipv4.ping_group_range='0 0'")
     for each in (NAME_SERVER, *INTERNET_TARGETS):
         ip("net", f"address add {each} dev lo")
     interfaces = []

@@ -114,11 +114,15 @@ class Model:
             own, router = uplink_ends(site, n)
             for host in hosts:
                 found[Flow("net", router, address(self.state, host), "udp", UDP)] = Outcome(None)
+            has_rules = any("to gateway" in rule for rule in self.state[f"{site}.rules"])
             if is_managed(self.state, site):
+                answering = "?" if has_rules else site
+                found[Flow("net", router, own, "icmp")] = Outcome(
+                    answering if self.state.get(f"{site}.ping") else None
+                )
                 found |= {Flow("net", router, own, "tcp", port): Outcome(None) for port in (SSH, TCP)}
             else:
                 flow = Flow("net", router, own, "tcp", TCP)
-                has_rules = any("to gateway" in rule for rule in self.state[f"{site}.rules"])
                 found[flow] = Outcome("?" if has_rules else site)
         return found
 

@@ -34,7 +34,7 @@ for _site in SITES:
             "slice": None,
             "reservation": None,
         }
-        _own |= dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback", "backup"), False)
+        _own |= dict.fromkeys(("proxy", "qos", "copies", "disjoint", "fallback", "backup", "ping"), False)
         _own |= dict.fromkeys((*BONDING, "aggregate", "deleted"), False)
     FIRST |= {f"{_site}.{name}": value for name, value in _own.items()}
 

@@ -111,6 +111,19 @@ def test_what_went_through_the_headquarters_breaks_out_only_as_its_fallback(admi
     assert own_spec("lyon-gw").internet.mode == "headquarters"
 
 
+def test_one_declaration_reaches_each_interface(admin, lyon):
+    pair, name = connect(admin), "internet_answers_ping"
+    assert not getattr(own_spec("lyon-gw"), name)
+    change(admin, f"site-pairs/{pair.pk}", **{name: True})
+    assert getattr(own_spec("lyon-gw"), name)
+    assert config_export()["wan.site_pairs"][0][name] is True
+    assert name in admin.get("/api/v1/wan/site-pairs/export/").getvalue().decode()
+    assert (
+        f'name="{name}"' in admin.get("/wan/gateways/paris-gw/wan-settings/?part=internet", follow=True).text
+    )
+    assert "Answer ping from providers" in page_of(admin, "paris", ["wan"])
+
+
 def test_a_further_pair_leaves_the_internet_settings_alone(admin, lyon):
     connect(admin)
     office_add(admin, "rome", 13)

@@ -21,6 +21,7 @@ _LINK_PROTOCOLS: Final = {
     4: ("udp sport 67 udp dport 68", "meta l4proto { 2, 112 }"),  # DHCP; IGMP and VRRP
     6: ("udp dport 546", "icmpv6 type { 130-136, 143 }", "meta l4proto 112"),  # DHCP; MLD and ND; VRRP
 }
+_PING: Final = {4: "icmp type echo-request", 6: "icmpv6 type echo-request"}
 
 
 def firewall_tables(
@@ -106,6 +107,7 @@ class _Table:
         yield "tcp flags & (syn | ack) != syn accept"
         accepted = (
             *_LINK_PROTOCOLS[self._version],
+            *[_PING[self._version]] * self._settings.internet_answers_ping,
             "udp dport @tunnel_ports",
             *(
                 f"{self._ip} daddr {address} tcp dport {port}"

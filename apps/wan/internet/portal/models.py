@@ -26,6 +26,7 @@ class WanSettings(models.Model):
     internet_targets = column(INTERNET["internet_targets"])
     internet_inbound = column(INTERNET["internet_inbound"])
     internet_allows_ssh = column(INTERNET["internet_allows_ssh"])
+    internet_answers_ping = column(INTERNET["internet_answers_ping"])
     internet_classes = column(INTERNET["internet_classes"])
     traffic_classes = column(QOS["traffic_classes"])
     class_matches = column(QOS["class_matches"])
