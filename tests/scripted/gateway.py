@@ -5,9 +5,10 @@
 
 import base64
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from apps.wan.formats.gateway_spec import parse_gateway_spec
+from apps.wan.formats.batches import BatchKind, typed
+from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.history.agent.reporter import Reporter
 
 ROLE = "wan.gateway"
@@ -41,14 +42,16 @@ class ScriptedGateway:
         self.is_branch = any(pair.side == "a" for pair in self.pairs.values())
         self.pair_of = {link.name: pair for pair in self.pairs.values() for link in pair.links}
         self.links = {name: self.links.get(name) or LinkScript() for name in self.pair_of}
-        self.reporter.configure(list(self.pairs.values()), counts_usage=True)
+        settings = parse_settings(spec)
+        counting = replace(settings, lan=replace(settings.lan, counts_usage=True))
+        self.reporter.configure(list(self.pairs.values()), counting)
 
     def emit(self, event, **data):
         self.reporter.emit(event, data)
 
-    def sample(self, rows):
+    def sample(self, kind, rows):
         if rows:
-            self.reporter.sample({name: [row[name] for row in rows] for name in rows[0]})
+            self.reporter.sample(typed(kind, {name: [row[name] for row in rows] for name in rows[0]}))
 
     def sample_links(self, at_s, interval_s):
         rows = []
@@ -61,25 +64,29 @@ class ScriptedGateway:
                 "tx_bps": link.tx_bps * is_up, "peer_rx_bps": link.tx_bps * is_up,
                 "probe_gap_ms_max": 50.0 if is_up else None,
             })  # fmt: skip
-        self.sample(rows)
+        self.sample(BatchKind.LINKS, rows)
 
     def sample_usage(self, at_s, interval_s, hosts, destinations=()):
         """Both lists have an address, and the bytes down and up."""
-        self.sample([{"at_s": at_s, "interval_s": interval_s, "hosts": hosts, "destinations": destinations}])
+        self.sample(
+            BatchKind.USAGE,
+            [{"at_s": at_s, "interval_s": interval_s, "hosts": hosts, "destinations": destinations}],
+        )
 
     def sample_hosts(self, at_s, leases):
         """A lease has a MAC address, an IP address, a name and the seconds left."""
-        self.sample([{"at_s": at_s, "leases": leases}])
+        self.sample(BatchKind.LEASES, [{"at_s": at_s, "leases": leases}])
         self.sample(
+            BatchKind.HOSTS,
             [
                 {"host_mac": mac, "host_address": address, "seen_at_s": int(at_s)}
                 for mac, address, *_ in leases
-            ]
+            ],
         )
 
     def sample_denial(self, at_s, rule, source, destination, service):
         connection = {"source": source, "destination": destination, "service": service}
-        self.sample([{"at_s": at_s, "denied_by": rule, **connection, "hit_count": 1}])
+        self.sample(BatchKind.DENIED, [{"at_s": at_s, "denied_by": rule, **connection, "hit_count": 1}])
 
     def map_of(self, pair):
         """Return where each virtual subnet rides: at home, or on the first link that works."""
@@ -100,15 +107,16 @@ class ScriptedGateway:
             "health": {"findings": []},
         }
         if self.is_branch:
-            working = [name for name, link in self.links.items() if link.state == "up"]
+            ports = {link.name: link.uplink for pair in self.pairs.values() for link in pair.links}
+            working = [ports[name] for name, link in self.links.items() if link.state == "up"]
             state["providers"] = [
                 {
-                    "link": name,
+                    "uplink": name,
                     "state": "up" if name in working else "down",
                     "is_active": [name] == working[:1],
                     "has_route": True,
                 }
-                for name in self.links
+                for name in dict.fromkeys(filter(None, ports.values()))
             ]
         return state
 

@@ -35,7 +35,7 @@ def _settings(apps):
             mode = "off" if kept.closes_ports else "unmanaged"  # it has no NAT
             rows.append(settings_model(gateway_id=kept.gateway_id, internet_access=mode, internet_inbound=kept.inbound))
             kept.rejected_prefixes = [each for each in kept.rejected_prefixes if not (kept.closes_ports and each in NOT_KEPT)]
-            kept.save()
+            kept.save(update_fields=["rejected_prefixes"])
     settings_model.objects.bulk_create(rows, batch_size=1000)
     pair_model.objects.filter(pk__in=carriers).update(carries_internet=True)
 

@@ -18,6 +18,7 @@ from pathlib import Path
 from websockets.asyncio.client import connect
 from websockets.exceptions import WebSocketException
 
+from apps.wan.formats.batches import BatchKind
 from apps.wan.lan.agent.networks.part import LEASES_AGAIN_S
 from apps.wan.pairs.agent.links.site_pair import SAMPLE_EVERY_S, SAMPLE_INTERVALS
 from nfvportal.agent import portal, roles
@@ -82,10 +83,11 @@ class Gateway(ScriptedGateway):
         leases = [[f"02:00:00:00:01:{at:02x}", host, f"desk-{at}", 40_000] for at, host in enumerate(hosts)]
         self.sample_hosts(at_s, leases)
         self.sample(
+            BatchKind.HOSTS,
             [
                 {"host_mac": mac, "host_address": f"fe80::{at + 1:x}", "seen_at_s": int(at_s)}
                 for at, (mac, *_) in enumerate(leases)
-            ]
+            ],
         )
 
     def report_state(self):

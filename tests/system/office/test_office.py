@@ -43,7 +43,7 @@ def test_a_host_browses_and_a_failed_line_is_one_alarm_that_the_report_counts(op
     wait_uplinks(operator, "paris", wan1="up", wan2="up")
     assert len(operator.rows("alarms")) == 1
 
-    links = operator.get("wan/report")["links"]
+    links = operator.wait(lambda: operator.get("wan/report")["links"], "the first measurements arrive")
     assert [(row["link"], row["failure_count"]) for row in links if row["down_s"]] == [
         (f"paris-gw:{port}", 1)
     ]

@@ -43,6 +43,7 @@ first_release = pytest.mark.parametrize("release", ["a82d4e8"])
 RECOMPUTED = {
     "inventory_desiredstate": {"spec", "revision", "changed_at", "size_bytes", "problem"},
     "audit_auditentry": {"subject"},  # a webhook's URL loses its path
+    "wan_wanlink": {"provider_report"},  # now the uplink's; the REST responses show it as before
     "automation_rule": {"arguments"},  # secrets are encrypted; the REST responses show them opened
 }
 REWRITTEN = {
@@ -98,9 +99,16 @@ def with_todays_keys(row, column):
     return row | {column: json.loads(json.dumps(row[column]), object_pairs_hook=rename)}
 
 
+def with_branch_settings(tables):
+    """Give each site pair the columns that have moved to the WAN settings of its branch."""
+    settings = {row["id"]: row for row in tables.get("wan_wansettings", ())}
+    pairs = [settings.get(row.get("settings_id"), {}) | row for row in tables.get("wan_sitepair", ())]
+    return tables | {"wan_sitepair": pairs}
+
+
 def lost_rows(before, after, rewritten):
     """Return the rows of ``before`` that ``after`` does not have with the same values, by table."""
-    lost = {}
+    lost, after = {}, with_branch_settings(after)
     for table, rows in before.items():
         if rows and table not in MOVED_TABLES | WORK_QUEUES:
             if table in RENAMED_IN:

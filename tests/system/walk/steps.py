@@ -23,6 +23,7 @@ from tests.system.walk.state import (
     WEB,
     ZONES,
     address,
+    is_managed,
     is_valid,
 )
 
@@ -182,7 +183,8 @@ def draw_jump(dice, count):
     state = dict(FIRST)
     for _ in range(count):
         state |= draw_step(dice, state, {}).get("set", {})
-    hosts = {address(state, host) for host in HOSTS}  # a new forward to a former address would be refused
+    # A new forward to a former address would be refused, and so would one at an unmanaged branch.
+    hosts = {address(state, host) for host in HOSTS if host[:2] == "hq" or is_managed(state, host[:2])}
     state |= {
         key: None for key, each in state.items() if "forward" in key and each and each["target"] not in hosts
     }

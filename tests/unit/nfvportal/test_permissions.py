@@ -35,6 +35,7 @@ from apps.mptcp.models import (
 )
 from apps.slices.services.lifecycle import slice_save
 from apps.wan.history.portal import models as history
+from apps.wan.internet.portal.models import WanSettings
 from apps.wan.lan.portal import models as lan
 from apps.wan.pairs.portal.models import Drill, MapEpoch, SitePair, VirtualSubnet, WanLink
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
@@ -220,6 +221,8 @@ def _lan_things(gateway: Device) -> dict[str, Any]:
     network = lan.LanNetwork.objects.create(
         gateway=gateway, name="n", interface="lan9", address="10.9.0.1/24"
     )
+    port = gateway.interfaces.create(name="line")
+    uplink = gateway.uplinks.create(interface=port, number=10_000, capacity_bps=10**7)
     now, rates = timezone.now(), {"download_bps": 9e6, "upload_bps": 9e6}
     host = history.LanHost.objects.create(
         gateway=gateway, key="10.9.0.8", addresses=["10.9.0.8"], seen_at=now
@@ -240,6 +243,8 @@ def _lan_things(gateway: Device) -> dict[str, Any]:
         ),
         "/api/v1/wan/port-forwards/": gateway.port_forwards.create(name="f", ports="8443", target="10.9.0.7"),
         "/api/v1/wan/lan-settings/": lan.LanSettings.objects.create(gateway=gateway),
+        **dict.fromkeys(("/api/v1/wan/uplinks/", "/api/v1/wan/uplink-status/"), uplink),
+        "/api/v1/wan/wan-settings/": WanSettings.objects.get_or_create(gateway=gateway)[0],
         "/api/v1/wan/zone-policies/": lan.ZonePolicy.objects.create(name="p"),
     }
 

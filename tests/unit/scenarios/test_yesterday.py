@@ -76,7 +76,7 @@ def test_an_outage_counts_in_full_although_the_portal_was_stopped(bed, operator)
         "providers",
         pytest.approx(180, abs=1),
     )
-    assert "so its providers failed" in findings(operator, "b2", began_s)["wan.outage"]
+    assert "Its providers failed" in findings(operator, "b2", began_s)["wan.outage"]
     assert report_of(operator, "b1")["failures"] == []
 
 

@@ -10,13 +10,11 @@ from nfvportal.portal.config.services import config_apply
 from nfvportal.portal.inventory.models import Device
 from tests.support.examples import repetitions
 from tests.system.walk.document import document
-from tests.system.walk.state import BACKUP, BACKUP_ADDRESS, FIRST, SITES, uplink_ends
+from tests.system.walk.state import BACKUP, BACKUP_ADDRESS, FIRST, SITES, ports, uplink_ends
 from tests.system.walk.steps import draw_jump
 
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
-UPLINKS = {
-    (site, n): uplink_ends(site, n)[0] for site in SITES for n in ((1,) if site == "hq" else (1, 2, 3))
-}
+UPLINKS = {(site, n): uplink_ends(site, n)[0] for site in SITES for n in ports(site)}
 INVENTORY = {
     "sites": [{"name": site} for site in (*SITES, BACKUP)],
     "interfaces": [

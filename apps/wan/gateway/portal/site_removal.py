@@ -78,7 +78,7 @@ def _consequences(
     if hubs:
         yield Consequence(f"The tunnels and routes to this site are removed from {_names(hubs)}.")
     if idle := _names(gateway for gateway in hubs if gateway.pk not in paired):
-        yield Consequence(f"No site pair remains on {idle}, so only the firewall and the LAN stay there.")
+        yield Consequence(f"No site pair remains on {idle}, where uplinks, networks and rules stay.")
 
 
 def _names(gateways: Iterable[Device]) -> str:

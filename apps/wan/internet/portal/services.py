@@ -47,7 +47,8 @@ def wan_settings_save(*, settings: WanSettings, fields: Mapping[str, Any], actor
             gateway, gateway.uplinks.exists()
         )
         fields_clean(settings)
-        settings.save()
+        after = settings_fields(settings)
+        settings.save(update_fields=before and [name for name in after if after[name] != before[name]])
         pairs = list(gateway.pairs_a.order_by("pk"))
         if pairs and not any(pair.carries_internet for pair in pairs):
             for pair in _with_alternatives(pairs[0], pairs):
@@ -57,7 +58,7 @@ def wan_settings_save(*, settings: WanSettings, fields: Mapping[str, Any], actor
         SitePair.objects.bulk_update(pairs, ["settings", "carries_internet"])
         _access_check(settings, [pair for pair in pairs if pair.carries_internet], gateway.uplinks.exists())
         forwards_check(gateway)
-        if before != (after := settings_fields(settings)):
+        if before != after:
             action = f"wan.wan_settings_{'update' if before else 'create'}"
             audit_record(actor=actor, action=action, subject=gateway.name, before=before, after=after)
             _publish(gateway, pairs)
@@ -117,7 +118,7 @@ def branch_settings_save(
         _access_check(settings, [pair], has_tunnel or gateway.uplinks.exists())
     is_changed = settings_fields(settings) != before
     if is_changed or not found:
-        settings.save()
+        settings.save(force_update=bool(found))
     pair.settings = settings
     if others and (pair.carries_internet or not found):
         carriers = _with_alternatives(pair, others) if pair.carries_internet else []

@@ -15,7 +15,7 @@ from nfvportal.portal.web.rest.strict import StrictModelSerializer, text_filter
 from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
 
 
-class UplinkSerializer(StrictModelSerializer):
+class GatewayUplinkSerializer(StrictModelSerializer):
     """A gateway's line to an Internet provider. The links of its tunnels follow its values."""
 
     gateway = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
@@ -75,7 +75,7 @@ class UplinkStatusSerializer(serializers.Serializer[Uplink]):
 class UplinkViewSet(GatewayRowViewSet):
     """The Internet uplinks of gateways."""
 
-    serializer_class = UplinkSerializer
+    serializer_class = GatewayUplinkSerializer
     queryset = Uplink.objects.select_related("gateway", "interface__device")
 
     def save_fields(self, entity: Uplink, fields: Mapping[str, Any]) -> Uplink:

@@ -7,7 +7,7 @@ from django.db.models import Exists, OuterRef, QuerySet
 from apps.wan.internet.portal.models import wan_settings_of
 from apps.wan.pairs.portal.models import WanLink
 from apps.wan.shared.portal.gateway_section import GatewaySection
-from apps.wan.uplinks.portal.api import UplinkSerializer
+from apps.wan.uplinks.portal.api import GatewayUplinkSerializer
 from apps.wan.uplinks.portal.models import PROVIDER_FIELDS, Uplink
 from apps.wan.uplinks.portal.services import uplink_delete, uplink_save
 from nfvportal.portal.config.section import Data
@@ -17,7 +17,7 @@ from nfvportal.portal.web.pages.form_layout import Step
 class Uplinks(GatewaySection):
     """The Internet uplinks of gateways. An export omits those below tunnels, whose links describe them."""
 
-    serializer = UplinkSerializer
+    serializer = GatewayUplinkSerializer
     key = ("gateway", "interface")
     is_implied = True
     manual = "wan/guide.md#add-or-remove-an-uplink"

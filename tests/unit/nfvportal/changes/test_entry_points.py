@@ -82,6 +82,8 @@ FEWEST = {
     "block_lists": {"name": "added"},
     "users": {"name": "added"},
     "wan.networks": {**AT_SHOP, "name": "added", "interface": "lan1", "address": "10.11.2.1/24"},
+    "wan.uplinks": {**AT_SHOP, "interface": "wan2", "capacity_bps": "10M"},
+    "wan.wan_settings": AT_SHOP,
     "wan.site_pairs": PAIR,
     "wan.standby_gateways": {"gateway": "gw-a", "device": None, "addresses": ["lan0=10.1.1.1/24"]},
     "wan.gateway_routing": {"gateway": "gw-b"},

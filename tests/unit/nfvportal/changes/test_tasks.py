@@ -10,6 +10,7 @@ from apps.wan.gateway.portal.reactions import gateway_events_record
 from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.pairs.portal.models import TunnelEnd, WanLink
 from apps.wan.standby.portal.models import Standby
+from apps.wan.uplinks.portal.models import Uplink
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.config.services import config_export
 from nfvportal.portal.events.models import Event
@@ -36,7 +37,7 @@ def test_an_uplink_reaches_every_headquarters_and_is_removed_and_restored(admin)
     assert "an uplink already" in page.send(interface="wan1").errors
     page.save(interface="wan3")
     assert underlays() == {name: ["wan1", "wan2", "wan3"] for name in ("shop", "shop-dc")}
-    url = f"{SHOP}/uplinks/{Link.objects.get(name='shop-wan3').pk}/"
+    url = f"{SHOP}/uplinks/{Uplink.objects.get(interface__name='wan3').pk}/"
     FormPage(admin, url).save(upload_bps=10)
     assert (
         list(Link.objects.filter(a__name="wan3").values_list("capacity_bps", "upload_bps"))

@@ -198,7 +198,10 @@ def test_a_headquarters_names_what_its_branches_lose(admin):
     create(source="b1", destination="b2", matches=[prefixes])
     assert settle() == {"s1": "active"}
     consequences = " ".join(remove(admin, "hq")["consequences"])
-    assert "hq is the only headquarters of b1-gw, b2-gw. The WAN stops there" in consequences
+    assert (
+        "hq is the only headquarters of b1-gw, b2-gw. Uplinks, networks and local break-out stay"
+        in consequences
+    )
     assert "The slice s1 passes through this site" in consequences
     slices_assure()
     assert Slice.objects.get().assurance.reading["verdict"] == "missed"

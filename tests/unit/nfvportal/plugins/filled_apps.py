@@ -18,6 +18,7 @@ from apps.cluster.services.repairs import repair_allow
 from apps.mptcp.services.collectors import collector_set
 from apps.mptcp.services.sensors import sensor_set
 from apps.mptcp.services.webhooks import subscription_create
+from apps.wan.internet.portal.models import GATEWAY_SETTINGS
 from apps.wan.lan.portal import models as lan
 from apps.wan.lan.portal.services import lan_save
 from apps.wan.pairs.portal.branches import Uplink, branch_add
@@ -62,7 +63,18 @@ PAIR_OPTIONS = {
     "internet_targets": ["192.0.2.6"],
     "internet_inbound": ["tcp:2222"],
     "internet_allows_ssh": True,
+    "internet_answers_ping": True,
     "name_servers": ["10.2.0.53"],
+}
+OFFICE = {
+    "wan.uplinks": [
+        {"gateway": "nice-gw", "interface": "wan1", "capacity_bps": 10**8, "upload_bps": 10**7}
+        | {"provider": "Fibre Co", "monthly_gb": 500, "cost_per_gb": 0.5}
+    ],
+    "wan.wan_settings": [
+        {name: value for name, value in PAIR_OPTIONS.items() if name in GATEWAY_SETTINGS}
+        | {"gateway": "nice-gw", "internet_access": "local", "internet_fallback": True}
+    ],
 }
 VPN_KEY, PASSWORD = "a VPN key of 26 characters", " no: 'yes' #1 "
 CHAIN = {
@@ -114,6 +126,8 @@ def discarded():
 
 
 def wan_fill(actor):
+    device_make("nice", "nice-gw", "wan.gateway")
+    apply(OFFICE)
     links = {link.name: link for link in Link.objects.filter(kind="wan")}
     pair = pair_fields_save(entity=SitePair.objects.get(), fields=PAIR_OPTIONS, actor=actor)
     subnets = [Subnet(7, "10.1.1.0/24", home=links["dsl"]), Subnet(2, "10.1.2.0/24", is_default=True)]
