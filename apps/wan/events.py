@@ -94,6 +94,7 @@ class LinkData(TypedDict, total=False):
     name: str
     provider: str
     capacity_bps: int
+    is_spare: bool
     measured_down_bps: int | None
     measured_up_bps: int | None
     delay_ms: float | None

@@ -19,7 +19,13 @@ from apps.wan.pairs.portal.pair_lines import rate_text
 from apps.wan.pairs.portal.selectors import busier_bps, links_of_user, pairs_of
 from apps.wan.shared.portal.host_addresses import pair_url
 from apps.wan.uplinks.portal.models import UplinkOutage
-from apps.wan.uplinks.portal.selectors import UplinkStatus, untunnelled_uplinks, uplink_faults, uplink_status
+from apps.wan.uplinks.portal.selectors import (
+    UplinkStatus,
+    headquarters_faults,
+    untunnelled_uplinks,
+    uplink_faults,
+    uplink_status,
+)
 from nfvportal.plugins import Chart, MapLink, Metric, SearchHit, SiteSection, State, Tile
 from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.inventory.models import Site
@@ -41,7 +47,7 @@ def tile() -> Tile:
     now = timezone.now()
     failovers = FailoverEvent.objects.filter(detected_at__gt=now - timedelta(days=1), is_drill=False)
     metrics = [
-        Metric("Site pairs up", f"{len(connected):,} of {len(pairs):,}"),
+        Metric("Site pairs connected", f"{len(connected):,} of {len(pairs):,}"),
         Metric("Links up", f"{len(working):,} of {len(links):,}"),
         Metric("Throughput", rate_text(sum(rates) if rates else None)),
         Metric("Failovers, 24 h", f"{failovers.count():,}"),
@@ -78,7 +84,8 @@ def _uplinks_tile(uplinks: list[UplinkStatus]) -> Tile:
 
 def site_faults(sites: QuerySet[Site]) -> dict[int, str]:
     """Return the worst impaired link or uplink of each site that has one."""
-    return link_faults(sites) | uplink_faults(sites)
+    faults = link_faults(sites)
+    return faults | headquarters_faults(faults.keys()) | uplink_faults(sites)
 
 
 def _status(links: list[LinkSummary]) -> tuple[State, str]:

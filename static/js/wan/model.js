@@ -137,6 +137,7 @@ export class WanModel {
       direction: row.direction ?? "",
       sinceS: valueOr(row.since_s),
       capacityBps: valueOr(row.capacity_bps),
+      isSpare: row.is_spare ?? false,
       delayMs: valueOr(row.delay_ms),
       goodputBps: row.state === "down" ? 0 : throughput(row.goodput_bps, row.capacity_bps),
       rttMs: valueOr(row.rtt_ms),

@@ -58,6 +58,7 @@ def test_link_carries_units_state_fault_and_newest_measurement(client: Client) -
         "measured_down_bps": None,
         "measured_up_bps": None,
         "drain": None,
+        "is_spare": False,
         "internet": None,
         "id": fiber["id"], "name": "fiber", "provider": "Northline", "capacity_bps": 50_000_000, "delay_ms": 5.0,
         "state": "up", "direction": "", "since_s": pytest.approx(at_s), "fault": "loss", "at_s": pytest.approx(at_s),

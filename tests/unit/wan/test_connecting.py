@@ -2,8 +2,10 @@
 
 import time
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
+from django.utils import timezone
 
 from apps.wan.formats.firewall_spec import DEFAULT_FIREWALL
 from apps.wan.internet.portal.models import WanSettings
@@ -14,6 +16,7 @@ from nfvportal.portal.config.models import ChangeSet
 from nfvportal.portal.config.services import config_export
 from nfvportal.portal.inventory.models import Interface, Link
 from tests.support.configuration import apply, assert_no_change
+from tests.support.demo import failover_make
 from tests.unit.wan.office import admin, causes, health_report, office_add, own_spec, submit
 from tests.unit.wan.shop_lan import add, branch_add, change, device, page_of, pairs_of, state_report
 
@@ -70,6 +73,12 @@ def test_connecting_and_disconnecting_changes_nothing_else(admin, lyon):
     ]
     assert set(pairs_of("lyon-gw")["lyon"].home.values()) == {"lyon-wan1", "lyon-wan2"}
     assert list(map(router_of, ("paris-gw", "lyon-gw"))) == before
+    links = admin.get("/api/v1/wan/links/").json()["results"]
+    assert sum(row["capacity_bps"] for row in links if not row["is_spare"]) == 120_000_000
+    assert (
+        "Disconnect lyon from paris"
+        in admin.get(f"/wan/gateways/lyon-gw/headquarters/{pair.pk}/?delete").text
+    )
     submit(admin, f"/wan/gateways/lyon-gw/headquarters/{pair.pk}/?delete", delete="")
     assert not Link.objects.exists()
     assert list(map(router_of, ("paris-gw", "lyon-gw"))) == before
@@ -240,7 +249,27 @@ def test_a_failed_line_of_the_headquarters_is_one_alarm_that_names_it(admin, lyo
     assert len(causes()) == 4, "until the headquarters has reported"
     health_report(wan1="down", wan2="up")
     assert causes() == [("wan.uplink_down", "paris-gw:wan1")]
+    assert "Line wan1 of its headquarters paris-gw: down" in page_of(admin, "lyon", ["summary"])
     assert "The tunnels of 2 branches end at it." in Alarm.objects.get(kind="wan.uplink_down").words
+
+
+def test_the_report_counts_a_line_of_the_headquarters_against_no_branch(admin, lyon):
+    def failures():
+        links = admin.get("/api/v1/wan/report/").json()["links"]
+        return {row["link"]: row["failure_count"] for row in links}
+
+    def ago(seconds):
+        return now - timedelta(seconds=seconds)
+
+    pair, now = connect(admin), timezone.now()
+    Uplink.objects.filter(gateway__name="paris-gw").update(latest={"at_s": now.timestamp()})
+    uplink("paris-gw:wan1").outages.create(began_at=ago(299), ended_at=ago(250))
+    for name, began_s in (("lyon-wan1", 300), ("lyon-wan2", 300), ("lyon-wan2", 60), ("lyon-wan2-wan2", 60)):
+        failover_make(name, ago(began_s), restored_at=ago(began_s - 58))
+    expected = {"paris-gw:wan1": 1, "paris-gw:wan2": 0, "lyon-wan1": 0, "lyon-wan2": 1}
+    assert failures() == expected
+    submit(admin, f"/wan/gateways/lyon-gw/headquarters/{pair.pk}/?delete", delete="")
+    assert failures() == expected
 
 
 def test_a_failed_line_of_a_branch_is_one_alarm_too(admin, lyon):

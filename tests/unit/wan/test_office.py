@@ -141,6 +141,7 @@ def test_a_failed_line_is_one_alarm_and_shows_everywhere(admin):
     assert [each.value for each in next(wan_metrics()).samples] == [1]
     health_report(wan1="down", wan2="down")
     assert causes() == [("wan.internet_lost", "paris-gw")]
+    assert "headquarters" not in str(Alarm.objects.get(kind="wan.internet_lost").causes)
     assert [each.value for each in next(wan_metrics()).samples] == [0]
     health_report(wan1="up", wan2="up")
     assert causes() == []
@@ -181,6 +182,26 @@ def test_the_report_counts_outages_that_the_portal_has_missed_and_keeps_a_remove
     submit(admin, f"/wan/gateways/paris-gw/uplinks/{Uplink.objects.first().pk}/?delete", delete="")
     assert figures()["paris-gw:wan1"] == (2, 105)
     assert own_spec().firewall.former_uplinks == ("wan1",)
+
+
+def test_lines_that_fail_together_are_one_finding(admin):
+    now_s = time.time()
+    for port in ("wan1", "wan2"):
+        measure(port, 10)
+    outages = {"wan1": [[now_s - 200, now_s - 120]], "wan2": [[now_s - 199, now_s - 121]]}
+    health_report(wan1="up", wan2="up", outages=outages)
+    page = page_of(admin, "paris", ["history"])
+    assert "paris was without Internet access for 1 min" in page
+    assert "while another uplink worked" not in page
+    assert "Headquarters routing" not in page_of(admin, "paris", ["lan"])
+
+
+def test_a_failure_before_the_first_summary_is_not_zero_availability(admin):
+    Uplink.objects.update(latest={"at_s": time.time()})
+    health_report(wan1="down", wan2="up", outages={"wan1": [[time.time() - 40, None]]})
+    links = admin.get("/api/v1/wan/report/").json()["links"]
+    assert [(row["availability"], row["failure_count"]) for row in links] == [(None, 1), (None, 0)]
+    assert "0.000" not in admin.get("/wan/report/").text
 
 
 def test_a_gateway_reports_only_about_its_own_uplinks(admin):

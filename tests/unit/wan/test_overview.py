@@ -57,7 +57,7 @@ def test_tile_counts_working_links_and_real_failovers():
     failover_make("b001-lte")
     failover_make("b002-lte", is_drill=True)
     assert metrics() == {
-        "Site pairs up": "2 of 2",
+        "Site pairs connected": "2 of 2",
         "Links up": "3 of 4",
         "Throughput": "24.0 Mbit/s",
         "Failovers, 24 h": "1",

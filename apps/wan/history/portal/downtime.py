@@ -22,6 +22,10 @@ from apps.wan.uplinks.portal.selectors import uplink_list
 from nfvportal.portal.accounts.access import AnyUser, within_sites
 
 LOSS_COLUMNS = ("is_branch", "began_at", "ended_at", "is_excused", "has_forwarded", "forwarded_until")
+# Probes and health checks place the same failure this far apart.
+ALIKE_S = 5
+# A link is back within this time after its line: the tunnel's handshake, and the longest usual hold-down.
+RETURN_S = 90
 _FIRST_HOURS = """
     SELECT link, date_part('epoch', (SELECT min(hour) FROM wan_linkhour WHERE wan_link_id = link)) AS at_s
     FROM unnest(%s::bigint[]) AS link
@@ -32,7 +36,8 @@ _FIRST_HOURS = """
 class LinkPast:
     """A link that a branch has or had, or an uplink that no link stood for, which has no ``pair``.
 
-    ``failovers`` are the times in which its gateways called it down.
+    ``failovers`` are the times in which its gateways called it down, and ``far_failures`` those of the headquarters'
+    line at which it ends. Of a removed link, only the headquarters is known.
     """
 
     number: int
@@ -47,6 +52,13 @@ class LinkPast:
     until_s: float = inf
     failovers: list[Span] = field(default_factory=list)
     colour: int | None = None
+    is_spare: bool = False
+    far_failures: list[Span] = field(default_factory=list)
+
+    def far_failure(self, began_s: float) -> Span | None:
+        """Return the time that the headquarters' line accounts for, of a failure that began at some moment."""
+        spans = ((began - ALIKE_S, ended) for began, ended in self.far_failures)
+        return next(((began_s, ended + RETURN_S) for began, ended in spans if began <= began_s < ended), None)
 
     @property
     def is_removed(self) -> bool:
@@ -77,7 +89,22 @@ class Downtime:
         for link in self.links.values():
             self.by_site[link.site_id].append(link)
         self._losses, now_s = _losses(self.by_site, since, until), timezone.now().timestamp()
-        self._outages = {key: pair_outages(own, now_s) for key, own in self._losses.items()}
+        self._outages = {
+            key: [self._attributed(*key, each) for each in pair_outages(own, now_s)]
+            for key, own in self._losses.items()
+        }
+
+    def _attributed(self, site_id: int, pair: str, outage: Outage) -> Outage:
+        """Both gateways also report an outage in which the headquarters has lost its lines."""
+        links = [link for link in self.by_site[site_id] if link.pair == pair]
+        is_far = links and all(link.far_failure(outage.began_s) for link in links)
+        return outage._replace(cause="headquarters") if is_far and outage.cause in OF_LINKS else outage
+
+    def is_connected(self, site_id: int, at_s: float) -> bool:
+        """Whether a site was a branch at some moment."""
+        return any(
+            link.pair and link.since_s <= at_s < link.until_s for link in self.by_site.get(site_id, ())
+        )
 
     def silences(self, link: LinkPast) -> list[Span]:
         """Return when a gateway of a link's site pair had no probes at all, however briefly."""
@@ -93,6 +120,7 @@ class Downtime:
         own, other = (
             [each[:2] for each in outages if (each.cause in OF_LINKS) == side] for side in (True, False)
         )
+        other += filter(None, (link.far_failure(began_s) for began_s, _ in link.failovers))
         return overlap(
             without([*link.failovers, *overlap(own, [(link.since_s, link.until_s)])], other), [self.window]
         )
@@ -134,10 +162,12 @@ def _links(
         )
     elif site_id is not None:
         current, former = current.filter(pair__gateway_a__site=site_id), former.filter(site=site_id)
+    by_line, by_site = _line_failures(since, until)
     links = {
         row.pk: LinkPast(
             row.pk, row.name, row.pair, row.site_id, row.site.name, row.provider, row.capacity_bps,
             until_s=row.left_at.timestamp(), failovers=list(map(tuple, row.failures)),
+            far_failures=by_site.get(row.headquarters_id, []) if row.pair else [],
         )
         for row in former.select_related("site")
     }  # fmt: skip
@@ -151,10 +181,11 @@ def _links(
         "link__capacity_bps",
         "link__upload_bps",
     )
-    values: Iterable[tuple[Any, ...]] = current.values_list("pk", *columns)
-    for row in values:  # a link that has returned keeps its earlier failures
-        earlier, links[row[0]] = links.get(row[0]), LinkPast(*row)
-        links[row[0]].failovers = earlier.failovers if earlier else []
+    values: Iterable[tuple[Any, ...]] = current.values_list("pk", "is_spare", "hub_uplink", *columns)
+    for pk, is_spare, line, *row in values:  # a link that has returned keeps its earlier failures
+        earlier, links[pk] = links.get(pk), LinkPast(pk, *row)
+        links[pk].failovers = earlier.failovers if earlier else []
+        links[pk].is_spare, links[pk].far_failures = is_spare, by_line.get(line, [])
     failovers = FailoverEvent.objects.filter(
         Q(restored_at=None) | Q(restored_at__gt=since),
         wan_link__in=current,
@@ -164,14 +195,28 @@ def _links(
     for number, began, ended in failovers.values_list("wan_link_id", "last_heard_at", "restored_at"):
         if number in links:
             links[number].failovers.append((began.timestamp(), _end_s(ended)))
-    links |= {} if is_headquarters else _uplinks(user, since, until, site_id)
+    links |= {} if is_headquarters else _uplinks(user, since, site_id, by_line)
     for row_of_link in sql_rows(_FIRST_HOURS, [list(links)]):
         # Without any hour, it has only just begun.
         links[row_of_link["link"]].since_s = row_of_link["at_s"] or timezone.now().timestamp() - 3600
     return links
 
 
-def _uplinks(user: AnyUser, since: datetime, until: datetime, site_id: int | None) -> dict[int, LinkPast]:
+def _line_failures(since: datetime, until: datetime) -> tuple[dict[int, list[Span]], dict[int, list[Span]]]:
+    """Return the outages of all uplinks in a range, by uplink and by site."""
+    rows = UplinkOutage.objects.filter(Q(ended_at=None) | Q(ended_at__gt=since), began_at__lt=until)
+    by_line, by_site = defaultdict[int, list[Span]](list), defaultdict[int, list[Span]](list)
+    for pk, site_id, began, ended in rows.values_list(
+        "uplink", "uplink__gateway__site", "began_at", "ended_at"
+    ):
+        by_line[pk].append((began.timestamp(), _end_s(ended)))
+        by_site[site_id].append(by_line[pk][-1])
+    return by_line, by_site
+
+
+def _uplinks(
+    user: AnyUser, since: datetime, site_id: int | None, failures: Mapping[int, list[Span]]
+) -> dict[int, LinkPast]:
     """Return the uplinks that have been measured since a time. The links of their tunnels continue their history."""
     rows = within_sites(uplink_list(), user, "gateway__site").filter(latest__at_s__gt=since.timestamp())
     found = {
@@ -181,12 +226,8 @@ def _uplinks(user: AnyUser, since: datetime, until: datetime, site_id: int | Non
         )
         for row in (rows if site_id is None else rows.filter(gateway__site=site_id))
     }  # fmt: skip
-    outages = UplinkOutage.objects.filter(
-        Q(ended_at=None) | Q(ended_at__gt=since), uplink__in=found, began_at__lt=until
-    )
-    for pk, began, ended in outages.values_list("uplink", "began_at", "ended_at"):
-        if began.timestamp() < found[pk].until_s:
-            found[pk].failovers.append((began.timestamp(), min(_end_s(ended), found[pk].until_s)))
+    for pk, link in found.items():
+        link.failovers = overlap(failures.get(pk, ()), [(-inf, link.until_s)])
     return {link.number: link for link in found.values()}
 
 

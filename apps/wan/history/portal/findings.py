@@ -71,15 +71,15 @@ def _was(ended_s: float, window: Span) -> str:
     return "has been" if time.time() - 60 < window[1] <= ended_s + 0.001 else "was"
 
 
-def outage_findings(site: Site, outages: Sequence[Outage], window: Span) -> Iterator[Finding]:
-    """Yield the times in which no headquarters reached a site."""
+def outage_findings(site: Site, outages: Sequence[Outage], downtime: Downtime) -> Iterator[Finding]:
+    """Yield the times in which no headquarters reached a branch, or no uplink of another site worked."""
     for began_s, ended_s, cause in outages:
-        message = (
-            f"{site} {_was(ended_s, window)} unreachable for {_duration(ended_s - began_s)}. {CAUSES[cause]}"
-        )
-        yield Finding(
-            "wan.outage", began_s, ended_s, message, ["No probes passed on any link."], state="down"
-        )
+        state, evidence = "without Internet access", "No uplink passed its health checks."
+        if downtime.is_connected(site.pk, began_s):
+            state, evidence = "unreachable", "No probes passed on any link."
+        verb, duration = _was(ended_s, downtime.window), _duration(ended_s - began_s)
+        message = f"{site} {verb} {state} for {duration}. {CAUSES[cause]}"
+        yield Finding("wan.outage", began_s, ended_s, message, [evidence], state="down")
 
 
 def headquarters_findings(site: Site, served: Downtime) -> Iterator[Finding]:
@@ -106,7 +106,13 @@ def link_findings(
     link: LinkPast, downtime: Downtime, gateways: Sequence[Device], period: Period
 ) -> Iterator[Finding]:
     """Yield when a link was down, full, lossy or slow. Each minute gets the first of these that explains it."""
-    alone = without(downtime.of_link(link), (each[:2] for each in downtime.of_site(link.site_id)))
+    margin_s = (
+        0 if link.pair else AROUND_FAILURE_S
+    )  # uplinks that fail together are not checked at one moment
+    outages = (
+        (began_s - margin_s, ended_s + margin_s) for began_s, ended_s, _ in downtime.of_site(link.site_id)
+    )
+    alone = without(downtime.of_link(link), outages)
     yield from _failures(link, alone, downtime.window)
     rates = {"download": link.capacity_bps, "upload": link.upload_bps or link.capacity_bps}
     given = {"link": link.number, "since": period.since, "until": period.until}
@@ -183,8 +189,9 @@ def _failures(link: LinkPast, spans: Sequence[Span], window: Span) -> Iterator[F
             if own[1:]
             else f"{_was(own[0][1], window)} down for {_duration(length_s(own))}"
         )
-        evidence = ["No probes passed on it, while the site was reachable by another link."]
-        noun = "Link" if link.pair else "Uplink"
+        noun, evidence = "Uplink", ["It failed its health checks, while another uplink worked."]
+        if link.pair:
+            noun, evidence = "Link", ["No probes passed on it, while the site was reachable by another link."]
         message = f"{noun} {link.name}{f' of {link.provider}' * bool(link.provider)} {what}."
         yield Finding("wan.link_down", own[0][0], own[-1][1], message, evidence, pair_url(link))
 

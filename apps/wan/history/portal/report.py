@@ -28,6 +28,8 @@ _SITES_HEARD: Final = """
         JOIN wan_linkhour ON wan_link_id = link AND hour >= %s AND hour < %s GROUP BY site, hour
     ) hours GROUP BY site
 """
+# Failures count at once, and measurements within this time. Until the first one, there is no ratio to state.
+MEASURED_WITHIN_S: Final = 300
 _METRICS: Final = ("rtt_ms_avg", "rtt_ms_max", "loss_ratio", "rx_bytes", "tx_bytes", "busiest_bps")
 
 
@@ -40,6 +42,8 @@ class Report(NamedTuple):
 
 def month_report(user: AnyUser, since: datetime, until: datetime) -> Report:
     """Return the report of a user's sites, with links that were removed since. Failover tests do not count.
+
+    A spare tunnel has no row: its line has one already.
 
     Complexity: a constant number of queries, and one for each maintenance window with a tag.
     """
@@ -54,6 +58,7 @@ def month_report(user: AnyUser, since: datetime, until: datetime) -> Report:
     links = [
         _link_report(downtime, link, measured.get(number, {}), windows, volumes[number])
         for number, link in downtime.links.items()
+        if not link.is_spare
     ]
     return Report(
         sorted(sites, key=lambda row: (row["availability"] is None, row["availability"], row["site"])),
@@ -92,7 +97,7 @@ def _figures(failures: Iterable[Span], planned: Sequence[Span], heard_s: float, 
         without(failures, planned), min(heard_s, window[1] - window[0] - length_s(failures)), window
     )
     return {
-        "availability": found.ratio,
+        "availability": found.ratio if heard_s or found.down_s > MEASURED_WITHIN_S else None,
         "known_s": found.known_s,
         "down_s": found.down_s,
         "maintenance_s": maintenance_s,

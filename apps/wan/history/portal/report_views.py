@@ -121,7 +121,8 @@ def _provider_table(links: Sequence[LinkReport]) -> Table:
     for name, own in by_provider.items():
         keys = "known_s", "down_s", "failure_count", "rx_bytes", "tx_bytes"
         sums = {key: sum(link[key] or 0 for link in own) for key in keys}
-        availability = 1 - sums["down_s"] / sums["known_s"] if sums["known_s"] else None
+        is_known = any(link["availability"] is not None for link in own)
+        availability = 1 - sums["down_s"] / sums["known_s"] if is_known else None
         rows.append({**sums, "name": name or "Not set", "link_count": len(own), "availability": availability})
     columns = [
         Column("Provider", cell=itemgetter("name")),

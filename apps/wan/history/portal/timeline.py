@@ -13,7 +13,6 @@ from django.utils import timezone
 from apps.wan.history.engine.call_quality import estimated_mos
 from apps.wan.history.portal.downtime import Downtime, LinkPast
 from apps.wan.history.portal.findings import (
-    CAUSES,
     headquarters_findings,
     link_findings,
     outage_findings,
@@ -73,16 +72,9 @@ def site_history(site: Site, user: AnyUser, period: Period, addresses: Sequence[
     steps = rate_steps(shown, period)
     tracks += rate_tracks(shown, steps, period)
     tracks += _load_tracks(gateways, period)
-    lost = list(headquarters_findings(site, served))
-    marks = [
-        Mark(
-            "Outage", each.began_s, f"{site} was unreachable. {CAUSES[each.cause]}", "", each.ended_s, "down"
-        )
-        for each in outages
-    ]
-    marks += [Mark("Outage", each.since_s, each.message, "", each.until_s, "down") for each in lost]
+    lost = [*outage_findings(site, outages, downtime), *headquarters_findings(site, served)]
+    marks = [Mark("Outage", each.since_s, each.message, "", each.until_s, "down") for each in lost]
     findings = [
-        *outage_findings(site, outages, downtime.window),
         *lost,
         # Without the branch's gateways, no host is named: the user may be restricted to the headquarters.
         *(

@@ -24,7 +24,7 @@ NO_ROUTE: Final = "The interface is down, or has no IPv4 address or router."
 def health_message(report: Mapping[str, Any], targets: Sequence[str]) -> str:
     """Return what an uplink's ``report`` means."""
     if not report.get("has_route"):
-        return NO_ROUTE if report else "Not reported. The gateway is offline, or its agent needs an update."
+        return NO_ROUTE if report else "The gateway has not reported it yet."
     message = MESSAGES[report["state"]].format(targets=", ".join(targets))
     if mtu_bytes := report.get("mtu_bytes"):
         message += f" Its path MTU is {mtu_bytes} bytes; break-out is limited to that."

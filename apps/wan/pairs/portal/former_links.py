@@ -9,9 +9,9 @@ from nfvportal.portal.inventory.models import Link
 
 
 def links_remember(*, rows: Iterable[WanLink]) -> None:
-    """Keep what reports need of links that are about to be deleted."""
+    """Keep what reports need of links that are about to be deleted. They do not list spare tunnels."""
     now = timezone.now()
-    for row in rows:
+    for row in (each for each in rows if not each.is_spare):
         told = FailoverEvent.objects.filter(wan_link=row, is_drill=False).values_list(
             "last_heard_at", "restored_at"
         )

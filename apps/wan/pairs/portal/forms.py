@@ -66,7 +66,8 @@ class ConnectForm(ChangeForm):
             "endpoint": forms.ChoiceField(
                 label="Tunnel endpoint",
                 choices=endpoint_choices(ends),
-                help_text="The headquarters interface with a public address. Its other uplinks get spare tunnels.",
+                help_text="The headquarters' line to the Internet. Behind NAT, first give it a public address on the "
+                "WAN tab. Its other lines get spare tunnels.",
             ),
             "remote_prefixes": ListField(
                 label="Remote prefixes",
@@ -110,6 +111,7 @@ class HeadquartersForm(SectionForm):
     def extend(self) -> None:
         """Offer all settings, and the removal."""
         self.heading = f"Edit the connection to {self.row.gateway_b.site}"
+        self.deletion_heading = f"Disconnect {self.row.gateway_a.site} from {self.row.gateway_b.site}"
         self.page_links = [
             *self.page_links,
             ("All settings", object_url(self.section.name, self.row.pk)),

@@ -86,6 +86,7 @@ def link_data(row: WanLink, faults: dict[str, str]) -> LinkData:
         {
             "provider": row.link.provider,
             "capacity_bps": row.link.capacity_bps,
+            "is_spare": row.is_spare,
             "measured_down_bps": row.measured_down_bps if row.pair.branch.measures_rates else None,
             "measured_up_bps": row.measured_up_bps if row.pair.branch.measures_rates else None,
             "delay_ms": row.link.delay_ms,

@@ -26,7 +26,8 @@ def _routing_of(gateway: Device) -> dict[str, Any]:
         "active": gateway.standby.at_work if hasattr(gateway, "standby") else gateway,
         "neighbours": gateway.bgp_neighbours.order_by("address"),
         "routes": [(pair, specs.routed(pair)) for pair in pairs],
-        "is_headquarters": not pairs or gateway.pairs_b.exists(),
+        "is_headquarters": gateway.pairs_b.exists()
+        or not (pairs or (gateway.uplinks.exists() and not settings.pk)),
         "settings": settings,
     }
 

@@ -86,8 +86,10 @@ class LinkMeters:
 
     def __init__(self, ceilings: Mapping[str, Rates], own_queue_s: float = math.inf) -> None:
         self._links = {
-            name: _Link(*(_Direction(RateControl(bps, own_queue_s), bps) for bps in rates))
-            for name, rates in ceilings.items()
+            name: _Link(
+                _Direction(RateControl(up, own_queue_s), up), _Direction(RateControl(down, own_queue_s), down)
+            )
+            for name, (up, down) in ceilings.items()
         }
 
     def hear(self, probe: ProbeHeard) -> bool:

@@ -85,7 +85,7 @@ def _reports(gateway: Device, statuses: Sequence[UplinkStatus]) -> Iterator[Alar
     }
     if len(down) == len(statuses):
         words = f"No uplink of {gateway} reaches the Internet. {down[0].message}"
-        causes = [lost_origin(gateway.name), *chain(*providers.values())]
+        causes = [*[lost_origin(gateway.name)] * gateway.pairs_b.exists(), *chain(*providers.values())]
         since = moment_of(max(each.since_s or 0 for each in down))
         yield report(INTERNET_LOST, f"device:{gateway.pk}", gateway.name, words, causes=causes, at=since)
         return

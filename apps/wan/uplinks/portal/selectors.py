@@ -1,7 +1,7 @@
 """The state of uplinks. Pages, REST, alarms and metrics all take it from ``uplink_status``."""
 
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from django.db.models import Exists, OuterRef, QuerySet
@@ -112,6 +112,13 @@ def uplink_faults(sites: QuerySet[Site]) -> dict[int, str]:
                 f"Uplink {each.uplink.interface.name}: {each.impairment or each.state}."
             )
     return faults
+
+
+def headquarters_faults(site_ids: Collection[int]) -> dict[int, str]:
+    """Return the failed line of a headquarters for each of some branches whose tunnels end at one."""
+    rows = WanLink.objects.filter(pair__gateway_a__site__in=list(site_ids), hub_uplink__report__state=DOWN)
+    lines = rows.values_list("pair__gateway_a__site", "pair__gateway_b__name", "hub_uplink__interface__name")
+    return {site_id: f"Line {port} of its headquarters {hub}: down." for site_id, hub, port in lines}
 
 
 def uplink_metrics() -> Iterator[Metric]:

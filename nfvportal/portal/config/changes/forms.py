@@ -109,6 +109,8 @@ class SectionForm(ChangeForm):
         only: the fields to offer; by default, all.
     """
 
+    deletion_heading = ""
+
     def __init__(
         self, data: QueryDict | None, section: Section, row: Any, preset: Data, only: Sequence[str] = ()
     ) -> None:
@@ -200,7 +202,7 @@ class DeleteForm(ChangeForm):
     def __init__(self, data: QueryDict | None, form: SectionForm) -> None:
         super().__init__(data)
         self._form, section = form, form.section
-        self.heading, self.back = f"Delete {section.noun} {form.name}", form.back
+        self.heading, self.back = form.deletion_heading or f"Delete {section.noun} {form.name}", form.back
         self.notices = form.dependents()
         self.intro = section.loses and f"A revert does not bring back its {section.loses}."
 
