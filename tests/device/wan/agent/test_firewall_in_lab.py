@@ -10,8 +10,11 @@ import sys
 import pytest
 
 from apps.wan.firewall.agent.part import FirewallPart
-from apps.wan.formats.gateway_spec import parse_gateway_spec
+from apps.wan.formats.firewall_spec import FirewallSpec
+from apps.wan.formats.gateway_spec import GatewaySettings, parse_gateway_spec
+from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.shared.agent.part import GatewayState
+from nfvportal.agent.portal_routes import ROUTES
 from nfvportal.datapath.linux.nftables import nft
 from tests.bed.network import HERE, add_machines, attach, inside, ip, on
 from tests.bed.offline_wan import (
@@ -213,3 +216,15 @@ def test_a_standby_has_the_uplinks_but_not_a_lan_or_a_direct_link():
     for family in ("ip", "ip6"):
         listed = json.loads(nft("-j", "list", "set", family, "nfvportal_wan_firewall", "uplinks"))
         assert sorted(listed["nftables"][-1]["set"]["elem"]) == ["eth1", "lte"]
+
+
+@in_namespace
+def test_an_office_keeps_only_the_port_of_its_own_portal_open(monkeypatch):
+    add_machines("provider")
+    attach("provider", "down0", "192.168.1.1/24", HERE, "wan1", "192.168.1.2", is_default=False)
+    monkeypatch.setattr(ROUTES, "servers", {("192.168.1.2", 8443), ("192.0.2.9", 8444)})
+    uplinks = (UplinkSpec(10_000, "wan1", 10**7),)
+    state = GatewayState(settings=GatewaySettings(uplinks=uplinks, firewall=FirewallSpec(closes_ports=True)))
+    asyncio.run(FirewallPart(Context(), state).reconcile())
+    assert connects("provider", HERE, "192.168.1.2", 8443, PATIENCE_S)
+    assert not connects("provider", HERE, "192.168.1.2", 8444)
