@@ -37,7 +37,7 @@ def checks(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
     """Yield the latest troubleshooting checks of the pair in focus or else of the gateway, and their form."""
     if pair := pair_in_focus(request, site):
         runs, url = gateway_runs(pair, request.user), reverse("wan-troubleshoot-api", args=[pair.pk])
-    elif gateway := gateways_at(request, site).first():
+    elif gateway := next(iter(gateways_at(request, site)), None):
         runs, url = [gateway_run(gateway)], reverse("wan-gateway-checks", args=[gateway.name])
     else:
         return

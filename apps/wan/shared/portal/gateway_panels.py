@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 from django.db.models import Case, QuerySet, When
 from django.http import HttpRequest
@@ -15,6 +16,8 @@ from nfvportal.portal.inventory.models import Device, Site
 from nfvportal.portal.overview.site_tabs import FOCUS
 
 MAX_GATEWAYS: Final = 4
+# The gateways of each site, for all blocks of one page.
+_read: Final = WeakKeyDictionary[HttpRequest, dict[int, list[Device]]]()
 
 
 def focus_of(request: HttpRequest) -> str:
@@ -22,8 +25,15 @@ def focus_of(request: HttpRequest) -> str:
     return request.GET.get(FOCUS, "").replace("\0", "").strip()
 
 
-def gateways_at(request: HttpRequest, site: Site) -> QuerySet[Device]:
+def gateways_at(request: HttpRequest, site: Site) -> list[Device]:
     """Return a site's first gateways, without standbys. It usually has one; one that is in focus comes first."""
+    known = _read.setdefault(request, {})
+    if site.pk not in known:
+        known[site.pk] = list(_gateways_at(request, site))
+    return known[site.pk]
+
+
+def _gateways_at(request: HttpRequest, site: Site) -> QuerySet[Device]:
     rows = site.devices.filter(roles__contains=["wan.gateway"], stands_by=None).defer("capabilities", "note")
     rows = rows.select_related("standby__device", "lan_settings__zone_policy", "lan_report")
     return rows.order_by(Case(When(name=focus_of(request), then=0), default=1), "name")[:MAX_GATEWAYS]
@@ -31,7 +41,7 @@ def gateways_at(request: HttpRequest, site: Site) -> QuerySet[Device]:
 
 def numbered_gateways(request: HttpRequest, site: Site) -> Iterator[dict[str, Any]]:
     """Yield the context of a block for each gateway: ``suffix`` keeps its IDs unique, and ``of`` its headings."""
-    gateways = list(gateways_at(request, site))
+    gateways = gateways_at(request, site)
     for at, gateway in enumerate(gateways):
         yield {
             "gateway": gateway,
@@ -75,7 +85,7 @@ def gateway_panels(
     request: HttpRequest, site: Site, *builders: Callable[[GatewayPanels], SitePanel | None]
 ) -> Iterator[SitePanel]:
     """Yield the panels of each gateway of a site. Where there are several, the titles name them."""
-    gateways = list(gateways_at(request, site))
+    gateways = gateways_at(request, site)
     for gateway in gateways:
         own = GatewayPanels(gateway, can_edit=has_role(request.user, Role.ADMIN))
         for panel in filter(None, (build(own) for build in builders)):

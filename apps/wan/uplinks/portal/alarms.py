@@ -5,17 +5,17 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
-from django.db.models import Q, QuerySet
+from django.db.models import QuerySet
 from django.template.defaultfilters import pluralize
 
 from apps.wan.pairs.portal.lost_headquarters import lost_origin
 from apps.wan.pairs.portal.reports import moment_of
 from apps.wan.uplinks.engine.provider_health import DOWN, UNKNOWN
+from apps.wan.uplinks.portal.models import Uplink
 from apps.wan.uplinks.portal.selectors import (
     STALE,
     UplinkStatus,
     statuses_by_gateway,
-    untunnelled_uplinks,
     uplink_list,
 )
 from nfvportal.portal.alarms.models import Alarm
@@ -37,7 +37,9 @@ def uplink_alarms_compare(gateway_ids: Collection[int] | None = None) -> None:
 
     The alarm of an uplink whose state is unknown stays as it is: no recovery has been reported.
     """
-    failed = untunnelled_uplinks().filter(report__state=DOWN).values("gateway")
+    failed = (
+        Uplink.objects.filter(tunnels=None, report__state=DOWN).order_by().values_list("gateway", flat=True)
+    )
     stored = uplink_alarms()
     if gateway_ids is not None:
         failed, stored = (
@@ -45,10 +47,11 @@ def uplink_alarms_compare(gateway_ids: Collection[int] | None = None) -> None:
             stored.filter(data__gateway_id__in=list(gateway_ids)),
         )
     known = {(row.kind, row.key): row for row in stored}
-    concerned = Q(gateway__in=failed) | Q(gateway__in=[row.data["gateway_id"] for row in known.values()])
+    if not (concerned := {*failed, *(row.data["gateway_id"] for row in known.values())}):
+        return
     reports: dict[tuple[str, str], AlarmReport] = {}
     undecided: set[str] = set()
-    for gateway, statuses in statuses_by_gateway(uplink_list().filter(concerned)).items():
+    for gateway, statuses in statuses_by_gateway(uplink_list().filter(gateway__in=concerned)).items():
         reports |= {(each.kind, each.key): each for each in _reports(gateway, statuses)}
         unknown = [each for each in statuses if each.state in (UNKNOWN, STALE) and not each.uplink.has_tunnel]
         undecided.update(f"uplink:{each.uplink.pk}" for each in unknown)

@@ -100,12 +100,9 @@ def statuses_by_gateway(uplinks: Iterable[Uplink]) -> dict[Device, list[UplinkSt
 
 def uplink_faults(sites: QuerySet[Site]) -> dict[int, str]:
     """Return a fault of each site with an uplink that is down or impaired, or has had no reply yet."""
-    suspects = (
-        untunnelled_uplinks()
-        .filter(gateway__site__in=sites)
-        .exclude(report__state=UP, report__impairment=None)
-    )
-    faults = {}
+    own = Uplink.objects.filter(tunnels=None, gateway__site__in=sites).order_by()
+    ids = list(own.exclude(report__state=UP, report__impairment=None).values_list("pk", flat=True))
+    suspects, faults = uplink_list().filter(pk__in=ids) if ids else (), {}
     for each in sorted(map(uplink_status, suspects), key=lambda each: each.state == DOWN):
         if each.impairment or (each.state in (DOWN, UNKNOWN) and each.uplink.report):
             faults[each.uplink.gateway.site_id] = (
