@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 
 SUBNET = 1
 SHIPPED_DETECTION = """
-from apps.wan.pairs.portal.models import DIRECT_PROBE_INTERVAL_MS
+from apps.wan.pairs.settings import DIRECT_PROBE_INTERVAL_MS
 from apps.wan.pairs.portal.models import SitePair
 from nfvportal.portal.inventory.desired_states import devices_mark
 for pair in SitePair.objects.all():

@@ -14,7 +14,7 @@ for name, bps in (("robots", 2_000_000), ("video", 25_000_000)):
     act("wan.reserve", name=name, pair="branch-hq", links=["fiber", "dsl"], matches=[{}], up_bps=bps, down_bps=bps)
 confirm_reservations(31, link="dsl", granted_bps=2_000_000, rate_bps=1_500_000)
 """
-RESTORE = "from apps.wan.models import Reservation; Reservation.objects.all().delete()"
+RESTORE = "from apps.wan.reservations.portal.models import Reservation; Reservation.objects.all().delete()"
 
 
 def test_a_degraded_reservation_appears_without_a_reload(admin_page: Page, portal: WholePortal) -> None:
