@@ -145,6 +145,7 @@ CHANGED = (
     r"^chains/nf-types/.*\.parameters\.properties\..*\.(title|description)$",  # likewise
     r"/timeline/.*\.findings\[\]\.url$",  # likewise
     r"^chains/plans/.*\.overlaps\[\]$",  # likewise
+    r"^wan/links/.*\.internet\.message$",  # likewise
     r"/desired-states/.*\.(revision|apply_state|reason|since)$",  # recomputed, and no agent runs here
 )
 # Routes and fields of earlier releases that are gone; their data is checked under today's names, and in the tables.
