@@ -143,7 +143,7 @@ CHANGED = (
     r"^audit/\.results\[\]\.subject$",  # a webhook's URL loses its path
     r"^(alarms|jobs|chains/nf-types)/\.results\[\]\.(title|description)$",  # display texts, which are not stored
     r"^chains/nf-types/.*\.parameters\.properties\..*\.(title|description)$",  # likewise
-    r"/timeline/.*\.findings\[\]\.url$",  # likewise
+    r"/timeline/.*\.(findings\[\]\.url|marks\[\]\.text)$",  # likewise
     r"^chains/plans/.*\.overlaps\[\]$",  # likewise
     r"^wan/links/.*\.internet\.message$",  # likewise
     r"/desired-states/.*\.(revision|apply_state|reason|since)$",  # recomputed, and no agent runs here
