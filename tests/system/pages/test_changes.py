@@ -135,7 +135,7 @@ def test_an_uplink_is_added_and_the_gateway_replaced(page, site):
     page.get_by_label("Port", exact=True).fill("wan2")
     page.get_by_label("Bandwidth (Mbit/s)", exact=True).fill("100")
     click(page, "Add uplink")
-    expect(page.locator("#uplinks").get_by_role("row", name="lyon-wan2")).to_contain_text("100 Mbit/s")
+    expect(page.locator("#uplinks").get_by_role("row", name="wan2")).to_contain_text("100 Mbit/s")
     click(page, "Devices", "Replace")
     page.get_by_label("New port for wan1").fill("enp1s0")
     page.get_by_label("New port for lan0").fill("enp3s0")
