@@ -43,7 +43,7 @@ CASES = {
     "users": ("vera", "first_name", "A", "B"),
     "wan.networks": ("lyon-gw guests", "lease_minutes", 5, 6),
     "wan.uplinks": ("", "provider", "A", "B"),
-    "wan.wan_settings": ("gw-a", "internet_targets", "192.0.2.1", "192.0.2.2"),
+    "wan.wan_settings": ("nice-gw", "internet_targets", "192.0.2.1", "192.0.2.2"),
     "wan.site_pairs": ("branch-hq", "hold_max_s", 5, 6),
     "wan.standby_gateways": ("lyon-gw", "router_id", 5, 6),
     "wan.gateway_routing": ("gw-b", "public_addresses", "192.0.2.1", "192.0.2.2"),
