@@ -241,6 +241,9 @@ class Walk:
             if self.outcomes[flow].server and not self.may_end(flow, step, before, earlier)
         ]
         is_tightened = any(before[key] != self.state[key] for key in FIRST if key[3:] in TIGHTENING)
+        # Of the mode of a class, "a connection's first packet decides".
+        reclassed = {site for site in BRANCHES if before[f"{site}.classes"] != self.state[f"{site}.classes"]}
+        known = [flow for flow in known if not (flow.destination == WEB and flow.client[:2] in reclassed)]
         denied = [flow for flow in known if is_tightened and not self.outcomes[flow].server]
         self.counts["open connections"] += len(kept) + len(denied)
         errors = traffic.each(traffic.use, kept, 20)
