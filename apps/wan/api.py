@@ -1,5 +1,8 @@
 """REST addresses of ``wan``."""
 
+from apps.wan.dynamic_dns.portal.api import DynamicDnsViewSet
+from apps.wan.remote.portal import api as remote
+
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
@@ -28,6 +31,10 @@ router.register("dhcp-reservations", lan.DhcpReservationViewSet, basename="dhcp-
 router.register("port-forwards", lan.PortForwardViewSet, basename="port-forward")
 router.register("zone-policies", lan.ZonePolicyViewSet, basename="zone-policy")
 router.register("lan-settings", lan.LanSettingsViewSet, basename="lan-settings")
+router.register("remote-access", remote.RemoteAccessViewSet, basename="remote-access")
+router.register("remote-devices", remote.RemoteDeviceViewSet, basename="remote-device")
+router.register("people-groups", remote.PeopleGroupViewSet, basename="people-group")
+router.register("dynamic-dns", DynamicDnsViewSet, basename="dynamic-dns")
 router.register("lan-hosts", history.LanHostViewSet, basename="lan-host")
 router.register("firewall-log", history.FirewallLogViewSet, basename="firewall-log")
 router.register("tool-runs", history.ToolRunViewSet, basename="tool-run")

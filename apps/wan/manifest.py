@@ -42,6 +42,8 @@ FEATURES = {
     "firewall": ["agent"],
     "forwards": ["agent"],
     "standby": ["agent"],
+    "remote": ["agent"],
+    "dynamic_dns": ["agent"],
     "pairs": ["engine", "agent", "settings"],
     "diagnostics": ["engine", "agent"],
     "history": ["engine", "agent"],
@@ -139,11 +141,13 @@ MANIFEST = AppManifest(
                 "dnsmasq": "dnsmasq-base",
                 "unbound": "unbound",
                 "ping": "iputils-ping",
+                "ddclient": "ddclient",
+                "nsupdate": "bind9-dnsutils",
             },
             description="Router of a site: Internet access with failover, LAN, firewall and SD-WAN tunnels.",
             requires="`wireguard-tools` for tunnels, and `wireguard-go` if the kernel has no WireGuard. "
             "Optional: `keepalived`, `openssl` and `conntrackd` for a standby, `dnsmasq-base` for LAN networks, "
-            "`unbound` for web filters, `bird2` for BGP, kernel MPTCP and "
+            "`unbound` for web filters, `ddclient` and `bind9-dnsutils` for dynamic DNS, `bird2` for BGP, kernel MPTCP and "
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
         "wan.host": AgentRole(
@@ -172,6 +176,8 @@ MANIFEST = AppManifest(
         *(f"apps.wan.{feature}.{part}" for feature, parts in FEATURES.items() for part in parts),
     ],
     kernel_needs=KERNEL_NEEDS,
+    user_changed="apps.wan.remote.portal.services:user_follow",
+    personal_pages=[NavItem("My VPN devices", "/wan/my-devices/", by_site=True)],
     link_changed="apps.wan.uplinks.portal.services:link_follow",
     port_uses="apps.wan.shared.portal.ownership:port_uses",
     network_prefixes="apps.wan.shared.portal.ownership:network_prefixes",
@@ -502,6 +508,9 @@ MANIFEST = AppManifest(
         "wan.bgp_neighbours": "apps.wan.routing.portal.config:BgpNeighbours",
         "wan.dhcp_reservations": "apps.wan.lan.portal.config:DhcpReservations",
         "wan.port_forwards": "apps.wan.lan.portal.config:PortForwards",
+        "wan.dynamic_dns": "apps.wan.dynamic_dns.portal.config:Names",
+        "wan.remote_access": "apps.wan.remote.portal.config:Access",
+        "wan.people_groups": "apps.wan.remote.portal.config:Groups",
         "wan.zone_policies": "apps.wan.lan.portal.config:ZonePolicies",
         "wan.lan_settings": "apps.wan.lan.portal.config:Settings",
     },

@@ -1,5 +1,8 @@
 """URLs of the WAN pages."""
 
+from apps.wan.dynamic_dns.portal import views as dynamic_dns
+from apps.wan.remote.portal import views as remote
+
 from django.urls import path
 
 from apps.wan.diagnostics.portal import views as tools
@@ -43,6 +46,13 @@ urlpatterns = [
     path("gateways/<str:name>/links/<int:pk>/", lan.private_line, name="wan-private-line"),
     path("gateways/<str:name>/uplinks/add/", lan.uplink, name="wan-uplink-add"),
     path("gateways/<str:name>/uplinks/<int:pk>/", lan.uplink, name="wan-uplink"),
+    path("gateways/<str:name>/dynamic-dns/", dynamic_dns.settings_page, name="wan-dynamic-dns"),
+    path("gateways/<str:name>/remote-access/", remote.settings_page, name="wan-remote-access"),
+    path("gateways/<str:name>/remote-access/key/", remote.key_page, name="wan-remote-key"),
+    path("gateways/<str:name>/remote-access/devices/", remote.site_devices, name="wan-remote-devices"),
+    path("gateways/<str:name>/remote-access/devices/add/", remote.device_add_page, name="wan-remote-device-add"),
+    path("my-devices/", remote.own_devices, name="wan-own-devices"),
+    path("vpn-devices/<int:pk>/", remote.device_page, name="wan-remote-device"),
     path("gateways/<str:name>/policies/add/", lan.zone_policy, name="wan-zone-policy-add"),
     path("gateways/<str:name>/policies/<int:pk>/", lan.zone_policy, name="wan-zone-policy"),
     path("gateways/<str:name>/settings/<slug:part>/", lan.lan_settings, name="wan-lan-settings"),

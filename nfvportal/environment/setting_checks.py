@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import parse_choice, parse_port, quoted, split_list
 
-_ROLES: Final = ("viewer", "operator", "admin")
+_ROLES: Final = ("member", "viewer", "operator", "admin")
 _FERNET_KEY_BYTES: Final = 32
 
 # Takes a value and returns it normalised, or raises InvalidInputError. Messages never quote a value with a secret.

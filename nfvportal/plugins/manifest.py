@@ -20,6 +20,7 @@ EventSeverity = Literal["info", "warning", "alarm"]
 class UserRole(StrEnum):
     """What a user may do. Each role includes the ones before it."""
 
+    MEMBER = "member"
     VIEWER = "viewer"
     OPERATOR = "operator"
     ADMIN = "admin"
@@ -541,6 +542,8 @@ class AppManifest:
     alarm_sites: str = ""
     hidden_sources: str = ""
     link_changed: str = ""
+    user_changed: str = ""
+    personal_pages: Sequence[NavItem] = ()
     list_uses: str = ""
     name_filters: str = ""
     resolver_addresses: str = ""

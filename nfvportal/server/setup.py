@@ -55,6 +55,8 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "dnsmasq": ("dnsmasq-base", "DHCP on gateways is not tested"),
     "unbound": ("unbound", "names that are blocked behind a CNAME are not tested"),
     "chromium": ("chromium", "ECH is not tested: the headless shell lacks the browser's own resolver"),
+    "ddclient": ("ddclient", "dynamic DNS is not tested"),
+    "named": ("bind9", "dynamic DNS is not tested against a real name server"),
     "dnsperf": ("dnsperf", "list updates are not tested under load"),
     "location": ("location", "lists of countries are not tested"),
     "dig": ("bind9-dnsutils", "the example DNS filter is not tested"),
@@ -96,6 +98,8 @@ SERVICES_OFF = {
     "redis-server": "redis-server",
     "pgbouncer": "pgbouncer",
     "softflowd": "softflowd",
+    "ddclient": "ddclient",
+    "bind9": "named",
 }
 POLICY = Path("/usr/sbin/policy-rc.d")
 POLICY_TEXT = (

@@ -94,7 +94,7 @@ STORED: Final = {
         ),
         "OIDC_ROLES": Described("Pairs of `group=role`."),
         "OIDC_DEFAULT_ROLE": Described(
-            "Role of users without a matching group: `viewer`, `operator` or `admin`."
+            "Role of users without a matching group: `member`, `viewer`, `operator` or `admin`."
         ),
     },
     "Lab": {

@@ -32,6 +32,8 @@ TASKS = (
     _on_tab("lan", "Reserve a DHCP address", "add reservation static fixed IP lease host printer", ADMIN),
     _on_tab("security", "Add a port forward", "new NAT DNAT publish open server camera inbound", ADMIN),
     _on_tab("security", "Edit firewall rules", "add zone policy allow deny block port ACL guests", ADMIN),
+    _on_tab("security", "Set up remote access", "WireGuard home office laptop phone staff revoke", ADMIN),
+    _on_tab("wan", "Set up dynamic DNS", "DynDNS DDNS public name", ADMIN),
     _on_tab("security", "See dropped connections", "firewall log denied blocked drops"),
     _on_tab("traffic", "See top hosts and traffic", "bandwidth usage talkers clients throughput"),
     _on_tab("devices", "Add a standby gateway", "high availability HA VRRP redundancy spare", ADMIN),

@@ -30,6 +30,7 @@ class BatchKind(StrEnum):
     DENIED = auto()
     BLOCKED = auto()
     LOAD = auto()
+    REMOTE = auto()
 
 
 # What agents before 0.13 have kept on their disks has no kind. The first of these columns that it has decides.

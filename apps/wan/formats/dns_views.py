@@ -4,6 +4,8 @@ Only hosts that get all names, unfiltered, ask the resolver itself. The zones' r
 small resolver on a port of its own.
 """
 
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
+
 from typing import Final, NamedTuple
 
 from apps.wan.formats.lan_spec import MAX_NETWORKS, LanSpec, Network
@@ -32,9 +34,10 @@ def filters_of(lan: LanSpec, network: Network) -> tuple[NameFilter, ...]:
 def views_of(lan: LanSpec, network: Network) -> dict[str, View]:
     """Return source prefix -> view, in the order of ``name_access``."""
     first, views = VIEW_PORTS[_PER_NETWORK * lan.networks.index(network)], {}
-    for prefix, access in name_access(
-        network.name, network.zone, network.prefixes, lan.rules, lan.sites or {}
-    ).items():
+    # A remote device sends all its queries here, also those for what it reaches without the tunnel.
+    least = Access.PUBLIC if network.device == REMOTE_INTERFACE else Access.NONE
+    granted = name_access(network.name, network.zone, network.prefixes, lan.rules, lan.prefixes_of)
+    for prefix, access in ((prefix, own | least) for prefix, own in granted.items()):
         filters = filters_of(lan, network) if Access.PUBLIC in access else ()
         is_redirected = access is not Access.NONE and (bool(filters) or access is not Access.ALL)
         views[prefix] = View(network, access, filters, (first + 2 * access + bool(filters)) * is_redirected)

@@ -4,6 +4,8 @@ An invalid pair does not affect the others. The first portals sent one pair at t
 and name; an updated agent may still find that form on its disk.
 """
 
+from apps.wan.formats.remote_spec import DynamicName, Listener
+
 import contextlib
 import re
 from collections.abc import Iterable, Mapping
@@ -169,6 +171,7 @@ class GatewaySettings(InternetOptions, UplinkOptions):
         internet: ``None`` is unmanaged.
         classes: for the uplinks. A tunnel's uplink has those of its site pair.
         targets: what an unmanaged gateway pings through its uplinks.
+        listeners: of remote access. There is a second one while some devices have files with the former key.
     """
 
     standby: Annotated[StandbySpec | None, record(StandbySpec), Key("twin"), OMIT] = None
@@ -180,6 +183,8 @@ class GatewaySettings(InternetOptions, UplinkOptions):
     internet: Annotated[InternetPolicy | None, record(InternetPolicy), OMIT] = None
     classes: Annotated[tuple[QueuedClass, ...], items(record(QueuedClass), 0, MAX_CLASSES), OMIT] = ()
     targets: Annotated[tuple[str, ...], parse_targets, OMIT] = ()
+    listeners: Annotated[tuple[Listener, ...], items(record(Listener), 0, 2), OMIT] = ()
+    dynamic_name: Annotated[DynamicName | None, record(DynamicName), OMIT] = None
 
 
 @dataclass(frozen=True, slots=True)

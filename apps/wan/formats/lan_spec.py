@@ -16,7 +16,7 @@ from apps.wan.lan.engine.values import (
     parse_gateway_address,
     parse_label,
 )
-from apps.wan.zones.engine.rules import MAX_RULES, TRUSTED, ZONES, ZoneRule, parse_rule
+from apps.wan.zones.engine.rules import MAX_RULES, PEOPLE, TRUSTED, ZONES, Endpoint, ZoneRule, parse_rule
 from nfvportal.common.checks import flag_of, object_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.config_text import interface_of
@@ -175,6 +175,7 @@ class LanSpec:
     Args:
         leases: for a standby gateway, those of the active one.
         sites: the prefixes of each site that ``rules`` name. A site that no longer exists is missing.
+        people: the prefixes of the remote devices of each ``person:NAME`` and ``group:NAME`` in ``rules``.
         proxy_addresses: further addresses of the gateway, with which its TCP proxy uses every link.
         filters: the live web filters of the site's chains.
         lists: the digests of the block lists that those and ``rules`` name. One without entries is missing.
@@ -186,6 +187,7 @@ class LanSpec:
     dns: Annotated[Dns, record(Dns), OMIT] = Dns()
     rules: Annotated[tuple[ZoneRule, ...], items(parse_rule, 0, MAX_RULES), OMIT] = ()
     sites: Annotated[Mapping[str, tuple[str, ...]] | None, _site_prefixes, OMIT] = None
+    people: Annotated[Mapping[str, tuple[str, ...]] | None, _site_prefixes, OMIT] = None
     forwards: Annotated[tuple[Forward, ...], items(record(Forward), 0, MAX_FORWARDS), OMIT] = ()
     proxy_addresses: Annotated[tuple[str, ...], items(address(4), 0, MAX_SUBNETS), OMIT] = ()
     counts_usage: Annotated[bool, flag_of, OMIT] = False
@@ -198,6 +200,14 @@ class LanSpec:
     def has_resolver(self) -> bool:
         """Whether the gateway resolves names for hosts."""
         return bool(self.networks) and self.dns.has_resolver
+
+    def prefixes_of(self, endpoint: Endpoint) -> tuple[str, ...]:
+        """Return the prefixes of an endpoint that is known by its addresses; none for any other."""
+        if endpoint.kind in PEOPLE:
+            return (self.people or {}).get(str(endpoint), ())
+        if endpoint.kind == "site":
+            return (self.sites or {}).get(endpoint.value, ())
+        return (endpoint.value,) if endpoint.kind == "prefix" else ()
 
     def devices(self, *zones: str) -> set[str]:
         """Return the interfaces of the networks in some zones."""

@@ -112,6 +112,7 @@ PROXY_HANDLE: Final = _one("TCP proxy: packet priority of delayed handshakes", "
 PROXY_ENDPOINTS: Final = _block("TCP proxy", "MPTCP endpoint", 200, 8)
 
 CHAIN_INGRESS: Final = _hook("Attachment points: divert to the chains", "ingress", -500)
+REMOTE_INGRESS: Final = _hook("Remote access: between the tunnels and their network", "ingress", 300)
 QUEUE_INGRESS: Final = _hook("Download queues", "ingress", 400)
 FORWARDER_INGRESS: Final = _hook("Attachment points: the forwarder's own interfaces", "ingress", 500)
 
@@ -163,6 +164,7 @@ USAGE_FORWARD: Final = _hook("Usage", "forward", 120)
 
 PROXY_HANDSHAKES: Final = _hook("TCP proxy: delay handshakes", "output", -310, "route")
 VRRP_OUTPUT: Final = _hook("Standby: copy VRRP into the tunnel", "output", -305)
+DYNAMIC_DNS_STEERING: Final = _hook("Dynamic DNS: use the working line", "output", -152, "route")
 REPLY_STEERING: Final = _hook("Internet access: the gateway's own replies", "output", -151, "route")
 RESERVATION_PROBES: Final = _hook("Reservations: replies to probes", "output", -150)
 RESERVATION_OUTPUT: Final = _hook(
@@ -180,6 +182,7 @@ USAGE_OUTPUT: Final = _hook("Usage: proxied downloads", "output", 120)
 CLASS_QUEUEING: Final = _hook("QoS: select the queue", "postrouting", -150)
 RESERVATION_QUEUEING: Final = _hook("Reservations: select the queue", "postrouting", -149)
 CONNECTION_HELPERS: Final = _hook("Connection helpers", "postrouting", 90)
+DYNAMIC_DNS_NAT: Final = _hook("Dynamic DNS: use that line's address", "postrouting", 103, "nat")
 HAIRPIN_NAT: Final = _hook("Port forwards: hairpin NAT", "postrouting", 104, "nat")
 SOURCE_NAT: Final = _hook("Internet access: NAT", "postrouting", 105, "nat")
 AFTER_SNAT: Final = _hook("Internet access: drop untranslated packets", "postrouting", 110)

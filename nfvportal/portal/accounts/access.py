@@ -4,6 +4,9 @@ Django's groups hold who has which role. Who is limited to some sites is refused
 ``by_site`` and shows only rows of ``within_sites``: a page, endpoint or topic that forgets it opens to nobody.
 """
 
+from nfvportal.plugins import NavItem
+from nfvportal.plugins.registry import registry
+
 from collections.abc import Callable
 from functools import partial, wraps
 from typing import Concatenate, ParamSpec, TypeVar
@@ -26,7 +29,7 @@ AnyUser = AbstractBaseUser | AnonymousUser
 
 
 Role = UserRole
-RANK = {Role.VIEWER: 1, Role.OPERATOR: 2, Role.ADMIN: 3}
+RANK = {role: rank for rank, role in enumerate(Role, 1)}
 
 
 def role_of(user: AnyUser) -> Role | None:
@@ -85,6 +88,11 @@ def within_sites(rows: QuerySet[M], user: AnyUser | None, *paths: str, device: s
     return rows.filter(allowed)
 
 
+def personal_pages() -> list[NavItem]:
+    """Return the pages that apps have for each user, including members."""
+    return [page for app in registry().apps.values() for page in app.personal_pages]
+
+
 def role_required(
     minimum: Role, *, by_site: bool = False
 ) -> Callable[
@@ -99,6 +107,8 @@ def role_required(
         @wraps(view)
         def guarded(request: HttpRequest, *args: P.args, **kwargs: P.kwargs) -> HttpResponse:
             if not has_role(request.user, minimum, by_site=by_site):
+                if request.path == "/" and role_of(request.user) == Role.MEMBER and (pages := personal_pages()):
+                    return redirect(pages[0].url)
                 if request.path == "/" and sites_of(request.user) is not None:
                     return redirect("devices")  # the start page is about the whole network
                 raise PermissionDenied(f"this requires the role {minimum.value}")

@@ -1,5 +1,7 @@
 """How allauth works here: who comes by single sign-on gets which role, and second factors leave an audit entry."""
 
+from nfvportal.portal.accounts.services import apps_tell
+
 import logging
 from typing import Any, Final
 
@@ -151,6 +153,7 @@ def _role_update(request: HttpRequest, sociallogin: SocialLogin, claims: Claims)
     role = role_told(sociallogin.account.extra_data)
     if sociallogin.is_existing and not is_withheld:
         role_set(user=user, role=role)
+        apps_tell(user)  # the groups may have changed, though not the role
     if (is_withheld or (is_missing and role is None)) and not user.is_superuser:
         raise _rejection(request, missing_claim=claim, is_withheld=is_withheld)
 

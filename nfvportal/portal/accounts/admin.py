@@ -1,5 +1,7 @@
 """Users and groups in the admin. Every change leaves an audit entry, and who loses rights loses them at once."""
 
+from nfvportal.portal.accounts.services import apps_tell
+
 from typing import Any
 
 from allauth.account.models import EmailAddress
@@ -113,6 +115,8 @@ class PersonAdmin(AuditedAdmin, UserAdmin[User]):
             access_end(user=obj, reason=f"role is now {role or 'none'}")
         elif obj.fields_before["sites"] != _fields(obj)["sites"]:
             access_tell(obj)
+        else:
+            apps_tell(obj)
         return super().log_change(request, obj, message)
 
     @transaction.atomic

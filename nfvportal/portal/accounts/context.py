@@ -1,5 +1,7 @@
 """What every page's template knows."""
 
+from nfvportal.portal.accounts.access import personal_pages
+
 from typing import Any
 
 from django.conf import settings
@@ -22,6 +24,8 @@ def portal(request: HttpRequest) -> dict[str, Any]:
         "portal": {
             "version": __version__,
             "role": role_of(user),
+            "can_view": has_role(user, Role.VIEWER, by_site=True),
+            "personal_pages": personal_pages() if role_of(user) else [],
             "can_operate": has_role(user, Role.OPERATOR, by_site=True),
             "is_limited": sites_of(user) is not None,
             "can_administer": has_role(user, Role.ADMIN),

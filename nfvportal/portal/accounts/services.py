@@ -1,5 +1,8 @@
 """Writes of accounts: API tokens and the brake on guessed passwords."""
 
+from pkgutil import resolve_name
+from nfvportal.plugins.registry import registry
+
 import hashlib
 import ipaddress
 import logging
@@ -117,8 +120,15 @@ def access_end(*, user: User, reason: str) -> None:
 
 def access_tell(user: User) -> None:
     """Have the browsers that follow the live stream as this user asked again, after the commit."""
+    apps_tell(user)
     user_id = user.pk  # a deleted user has none any more once this is committed
     transaction.on_commit(lambda: _access_tell(user_id), robust=True)
+
+
+def apps_tell(user: User) -> None:
+    """Let the apps follow a change of a user."""
+    for target in filter(None, (app.user_changed for app in registry().apps.values())):
+        resolve_name(target)(user)
 
 
 def role_set(*, user: User, role: Role | None) -> None:
@@ -140,6 +150,8 @@ def role_set(*, user: User, role: Role | None) -> None:
         )
         if before > (RANK[role] if role else 0):
             access_end(user=user, reason=f"role is now {role or 'none'}")
+        else:
+            apps_tell(user)
 
 
 @transaction.atomic

@@ -1,5 +1,10 @@
 """Users with their role and site restrictions, written outside the admin. Passwords are never touched."""
 
+from collections.abc import Collection
+from allauth.socialaccount.models import SocialAccount
+from django.conf import settings
+from nfvportal.portal.accounts.claims import Claims
+
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -19,6 +24,14 @@ EDITABLE: Final = ("first_name", "last_name", "email", "is_active", "is_staff", 
 def user_list() -> QuerySet[User]:
     """Return all users with what ``user_fields`` reads."""
     return User.objects.prefetch_related("groups", "site_limits__site")
+
+
+def sso_groups(user_ids: Collection[int]) -> dict[int, set[str]]:
+    """Return the values that the role claim had at the last single sign-on of some users."""
+    if not settings.OIDC_ROLE_CLAIM:
+        return {}
+    logins = SocialAccount.objects.filter(user__in=user_ids).values_list("user", "extra_data")
+    return {pk: Claims.of(data).groups(settings.OIDC_ROLE_CLAIM) or set() for pk, data in logins}
 
 
 def user_fields(user: User) -> dict[str, Any]:

@@ -62,7 +62,7 @@ login = BrakedLoginView.as_view(redirect_authenticated_user=True)
 # The admin's own login form has no brake on guessing. No redirect here: the admin sends back whoever is not staff.
 admin_login = BrakedLoginView.as_view()
 logout = LogoutView.as_view()
-password = role_required(Role.VIEWER, by_site=True)(OwnPasswordView.as_view())  # type: ignore[arg-type]  # it renders at once
+password = role_required(Role.MEMBER, by_site=True)(OwnPasswordView.as_view())  # type: ignore[arg-type]  # it renders at once
 
 
 @role_required(Role.VIEWER, by_site=True)

@@ -1,5 +1,7 @@
 """The names that a host may resolve follow from its zone and rules."""
 
+from apps.wan.formats.lan_spec import LanSpec
+
 import pytest
 
 from apps.wan.lan.engine.name_access import Access, name_access
@@ -36,9 +38,8 @@ NONE, INTERNAL, PUBLIC, ALL = Access.NONE, Access.INTERNAL, Access.PUBLIC, Acces
     ],
 )
 def test_access(zone, rules, expected):
-    found = name_access(
-        "own", zone, ["10.1.0.0/24", "fd00:1::/64"], rules_of(rules), {"here": ["10.1.0.0/24"]}
-    )
+    lan = LanSpec(sites={"here": ("10.1.0.0/24",)})
+    found = name_access("own", zone, ["10.1.0.0/24", "fd00:1::/64"], rules_of(rules), lan.prefixes_of)
     assert list(found.items()) == list(expected.items())
 
 

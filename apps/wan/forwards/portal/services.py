@@ -1,5 +1,7 @@
 """Checks that each port forward of a gateway has its public ports to itself."""
 
+from apps.wan.remote.portal.models import RemoteAccess
+
 from collections.abc import Iterator
 from itertools import product
 from typing import Final, Literal, NamedTuple
@@ -87,6 +89,8 @@ def _uses(owner: Device) -> Iterator[_Use]:
     if probe_ports := set(owner.pairs_b.values_list("probe_port", flat=True)):
         yield from (_Use("tcp", SSH, "SSH"), _Use("udp", TUNNEL_PORTS, "tunnels"))
         yield from (_Use("udp", range(port, port + 1), "probes") for port in probe_ports)
+    for port in RemoteAccess.objects.filter(gateway=owner).values_list("port", flat=True):
+        yield _Use("udp", range(port, port + 2), "remote access")
     pairs = list(owner.pairs_a.prefetch_related("links__link"))
     settings = WanSettings.objects.filter(gateway=owner).first() or WanSettings()
     if settings.internet_allows_ssh:

@@ -1,5 +1,8 @@
 """Role ``wan.gateway``: runs the parts of a gateway in order, whenever the spec or the kernel has changed."""
 
+from apps.wan.dynamic_dns.agent.part import DynamicDnsPart
+from apps.wan.remote.agent.part import RemotePart
+
 import asyncio
 import contextlib
 import gc
@@ -82,6 +85,7 @@ class Gateway:
             views,
             self._zones,
             FirewallPart(context, state),
+            RemotePart(context, state),
             NetworksPart(context, state),
             UplinksPart(context, state),
             TunnelsPart(context, state),
@@ -106,6 +110,7 @@ class Gateway:
             HelpersPart(context, state),
             ConnectionSyncPart(standby),
             UsagePart(context, state),
+            DynamicDnsPart(context, state),
             DiagnosticsPart(context, state),
         )
         # Part -> site pair, or SITE -> why that part does not work for it.

@@ -1,5 +1,7 @@
 """The forms behind the tabs of a site's page."""
 
+from apps.wan.shared.portal.gateway_panels import editable_gateway
+
 from functools import partial
 from typing import Final
 
@@ -41,11 +43,6 @@ SETTINGS: Final = {
 }
 
 
-def _gateway(name: str, *, is_branch: bool = False) -> Device:
-    rows = Device.objects.filter(roles__contains=["wan.gateway"], stands_by=None)
-    return get_object_or_404(rows.exclude(pairs_a=None) if is_branch else rows, name=name)
-
-
 def _tab(gateway: Device, place: str) -> str:
     tab, _, anchor = place.partition("#")
     return tab_url(gateway.site_id, tab, anchor)
@@ -57,7 +54,7 @@ def lan_row(request: HttpRequest, name: str, kind: str, pk: int | None = None) -
     if kind not in KINDS:
         raise Http404
     section, tab = KINDS[kind]
-    return object_page(request, section, pk, preset={"gateway": name}, back=_tab(_gateway(name), tab))
+    return object_page(request, section, pk, preset={"gateway": name}, back=_tab(editable_gateway(name), tab))
 
 
 @role_required(Role.ADMIN)
@@ -65,7 +62,7 @@ def lan_settings(request: HttpRequest, name: str, part: str) -> HttpResponse:
     """Change some of a gateway's LAN settings."""
     if part not in SETTINGS:
         raise Http404
-    gateway, (tab, names) = _gateway(name), SETTINGS[part]
+    gateway, (tab, names) = editable_gateway(name), SETTINGS[part]
     preset = {"gateway": name, "counts_usage": LanStatus(gateway).counts_usage}
     return object_page(request, "wan.lan_settings", preset=preset, only=names, back=_tab(gateway, tab))
 
@@ -73,7 +70,7 @@ def lan_settings(request: HttpRequest, name: str, part: str) -> HttpResponse:
 @role_required(Role.ADMIN)
 def zone_policy(request: HttpRequest, name: str, pk: int | None = None) -> HttpResponse:
     """Change a zone policy, or add one that this gateway then uses."""
-    gateway = _gateway(name)
+    gateway = editable_gateway(name)
     pk = pk or LanStatus(gateway).settings.zone_policy_id  # another user may just have added one
     return object_page(
         request,
@@ -87,7 +84,7 @@ def zone_policy(request: HttpRequest, name: str, pk: int | None = None) -> HttpR
 @role_required(Role.ADMIN)
 def headquarters(request: HttpRequest, name: str, pk: int) -> HttpResponse:
     """Change a branch's connection to one of its headquarters, or remove it."""
-    pair = get_object_or_404(_gateway(name).pairs_a, pk=pk)
+    pair = get_object_or_404(editable_gateway(name).pairs_a, pk=pk)
     names = ["internet_access", "internet_fallback", "remote_prefixes"] + ["headquarters_rank"] * bool(
         pair.headquarters_rank
     )
@@ -104,14 +101,14 @@ def headquarters(request: HttpRequest, name: str, pk: int) -> HttpResponse:
 @role_required(Role.ADMIN)
 def backup_add(request: HttpRequest, name: str) -> HttpResponse:
     """Add a backup headquarters to a branch."""
-    gateway = _gateway(name, is_branch=True)
+    gateway = editable_gateway(name, is_branch=True)
     return change_page(request, partial(BackupForm, gateway=gateway), _tab(gateway, "wan"))
 
 
 @role_required(Role.ADMIN)
 def set_up(request: HttpRequest, name: str) -> HttpResponse:
     """Give a gateway its lines and its LAN."""
-    gateway = _gateway(name)
+    gateway = editable_gateway(name)
     if gateway.uplinks.exists() or gateway.pairs_a.exists() or gateway.pairs_b.exists():
         return redirect(_tab(gateway, "wan"))
     return change_page(request, partial(OfficeForm, gateway=gateway), _tab(gateway, "summary"))
@@ -121,14 +118,14 @@ def set_up(request: HttpRequest, name: str) -> HttpResponse:
 def wan_settings(request: HttpRequest, name: str) -> HttpResponse:
     """Change a gateway's Internet access or its QoS."""
     return object_page(
-        request, "wan.wan_settings", preset={"gateway": name}, back=_tab(_gateway(name), "wan")
+        request, "wan.wan_settings", preset={"gateway": name}, back=_tab(editable_gateway(name), "wan")
     )
 
 
 @role_required(Role.ADMIN)
 def uplink(request: HttpRequest, name: str, pk: int | None = None) -> HttpResponse:
     """Add, change or remove an uplink."""
-    gateway = _gateway(name)
+    gateway = editable_gateway(name)
     if pk is None:
         return change_page(request, partial(UplinkAddForm, gateway=gateway), _tab(gateway, "wan"))
     get_object_or_404(gateway.uplinks, pk=pk)
@@ -138,7 +135,7 @@ def uplink(request: HttpRequest, name: str, pk: int | None = None) -> HttpRespon
 @role_required(Role.ADMIN)
 def private_line(request: HttpRequest, name: str, pk: int) -> HttpResponse:
     """Change or remove a link of a branch that has no uplink below it."""
-    gateway = _gateway(name, is_branch=True)
+    gateway = editable_gateway(name, is_branch=True)
     get_object_or_404(WanLink, link=pk, pair__gateway_a=gateway, uplink=None)
     return object_page(
         request, "links", pk, only=PROVIDER_FIELDS, form_class=PrivateLineForm, back=_tab(gateway, "wan")
@@ -148,7 +145,7 @@ def private_line(request: HttpRequest, name: str, pk: int) -> HttpResponse:
 @role_required(Role.ADMIN)
 def connect(request: HttpRequest, name: str, *, is_headquarters: bool) -> HttpResponse:
     """Connect a site to a headquarters, or a branch to it."""
-    gateway = _gateway(name)
+    gateway = editable_gateway(name)
     form = partial(ConnectForm, gateway=gateway, is_headquarters=is_headquarters)
     return change_page(request, form, _tab(gateway, "wan"))
 
@@ -156,5 +153,5 @@ def connect(request: HttpRequest, name: str, *, is_headquarters: bool) -> HttpRe
 @role_required(Role.ADMIN)
 def tunnels_add(request: HttpRequest, name: str) -> HttpResponse:
     """Give the branches of a headquarters a tunnel to each of its lines."""
-    gateway = _gateway(name)
+    gateway = editable_gateway(name)
     return change_page(request, partial(MissingTunnelsForm, gateway=gateway), _tab(gateway, "wan"))

@@ -1,5 +1,7 @@
 """What follows from the events of gateways: states, failovers, maps and alarms, for many site pairs at once."""
 
+from apps.wan.dynamic_dns.portal.services import updates_record
+
 from collections.abc import Collection, Mapping, Sequence
 from copy import copy
 from typing import Final
@@ -41,6 +43,7 @@ def gateway_events_record(events: Sequence[Event]) -> None:
         event.device_id = gateway_of[event.device_id or 0]
     if states:
         lan_reports.lan_states_record(states)
+        updates_record(states)
         changed |= _uplinks_record(states)
         # The headquarters in use decides how severe the loss of another is.
         choosing = {event.device_id for event in states if event.data.get("headquarters")}

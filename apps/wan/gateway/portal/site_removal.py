@@ -1,5 +1,8 @@
 """What the removal of a site deletes of the WAN, and what other sites lose."""
 
+from apps.wan.dynamic_dns.portal.models import DynamicDns
+from apps.wan.remote.portal.models import RemoteAccess
+
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final
@@ -42,6 +45,10 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
             yield Deletion(str(capfirst(model._meta.verbose_name_plural)), str(row))
     for uplink in Uplink.objects.filter(gateway__site=site).select_related("gateway", "interface"):
         yield Deletion("Uplinks, with their history", str(uplink))
+    for access in RemoteAccess.objects.filter(gateway__site=site).select_related("gateway"):
+        yield Deletion("Remote access, with its VPN devices", access.gateway.name)
+    for name in DynamicDns.objects.filter(gateway__site=site):
+        yield Deletion("Dynamic DNS", name.name)
     for standby in Standby.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Standby settings", standby.gateway.name)
     yield from _orphaned_rules(site)

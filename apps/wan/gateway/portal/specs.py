@@ -1,5 +1,8 @@
 """What gateways shall do: functions of the database, see ``inventory/desired.py``."""
 
+from apps.wan.dynamic_dns.portal.specs import dynamic_names
+from apps.wan.remote.portal.specs import RemoteSpecs
+
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -135,6 +138,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     uplinks = UplinkSpecs({first.pk for first in firsts})
     firewalls = FirewallSpecs({first.pk: pairs_at[first.pk] for first in firsts}, routing, uplinks.settings)
 
+    remote, names = RemoteSpecs({first.pk for first in firsts}), dynamic_names({first.pk for first in firsts})
     proxies = LastingProxies(pairs, routing.networks)
 
     def asked_pair(pair: SitePair, device: Device, first: Device) -> AskedPair:
@@ -163,7 +167,9 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             tuple(read_record(CheckRequest, "diagnoses", each) for each in diagnoses.get(device.pk, ())),
             lans.spec(first.pk, specs, is_standby=is_standby),
             firewalls.spec(first.pk),
+            dynamic_name=names.get(first.pk),
         )
+        settings = remote.extended(settings, first.pk, device)
         settings = uplinks.extended(settings, first.pk, pairs_at[first.pk])
         if not asked and replace(settings, diagnoses=()) == GatewaySettings():
             return None

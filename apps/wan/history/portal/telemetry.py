@@ -1,5 +1,7 @@
 """Sorts what agents measure by kind, and stores the kinds that have no module of their own."""
 
+from apps.wan.remote.portal.devices import reports_ingest
+
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import partial
@@ -175,6 +177,7 @@ INGESTS: dict[str, _Ingest] = {
         host_reports_ingest,
     ),
     BatchKind.LOAD: load_ingest,
+    BatchKind.REMOTE: reports_ingest,
     BatchKind.RATES: rates_ingest,
     **dict.fromkeys((BatchKind.UPLINKS, BatchKind.UPLINK_MINUTES), measurements_ingest),
     **dict.fromkeys((BatchKind.LINKS, BatchKind.LINK_STATES, BatchKind.LINK_MINUTES), link_batches_ingest),

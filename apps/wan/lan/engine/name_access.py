@@ -4,7 +4,7 @@ A query for a public name carries data to the Internet, so a host gets those onl
 Internet. Internal names are for hosts that reach the site; an Internet-only network never gets them.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 from enum import IntFlag
 from ipaddress import ip_network
 from typing import Final
@@ -36,23 +36,17 @@ def name_access(
     zone: str,
     prefixes: Sequence[str],
     rules: Sequence[ZoneRule],
-    sites: Mapping[str, Sequence[str]],
+    prefixes_of: Callable[[Endpoint], Sequence[str]],
 ) -> dict[str, Access]:
     """Return source prefix -> access. The first that contains a host applies; the last is empty, for all others.
 
     >>> from apps.wan.zones.engine.rules import rules_of
-    >>> name_access("cameras", ISOLATED, ["10.1.0.0/24"], rules_of(["allow 10.1.0.7 to internet udp:123"]), {})
+    >>> rules = rules_of(["allow 10.1.0.7 to internet udp:123"])
+    >>> name_access("cameras", ISOLATED, ["10.1.0.0/24"], rules, lambda source: [source.value])
     {'10.1.0.7/32': <Access.PUBLIC: 2>, '': <Access.NONE: 0>}
     """
     whole = (Endpoint("any"), Endpoint("zone", zone), Endpoint("network", network))
-    sources = [
-        [each.source.value]
-        if each.source.kind == "prefix"
-        else sites.get(each.source.value, ())
-        if each.source.kind == "site"
-        else ()
-        for each in rules
-    ]
+    sources = [prefixes_of(each.source) for each in rules]
     within = {each for own in sources for each in own if containing(each, prefixes) not in ("", each)}
 
     def access_of(prefix: str) -> Access:

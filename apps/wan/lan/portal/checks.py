@@ -3,6 +3,10 @@
 Each function raises ``InvalidInputError``, which names the field.
 """
 
+from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
+from apps.wan.remote.portal.models import PeopleGroup
+from apps.wan.zones.engine.rules import ISOLATED
+
 import re
 from collections.abc import Callable, Iterable
 from ipaddress import IPv4Address, IPv4Interface, ip_address, ip_network
@@ -73,6 +77,7 @@ def network_clean(row: LanNetwork) -> None:
         raise InvalidInputError("interface", f"{device} is an Internet uplink; select a LAN port")
     if device == "lo":
         raise InvalidInputError("interface", "must be a LAN port, not the loopback")
+    _remote_network_check(row)
     ports_check("interface", gateway, [PortUse(row.interface), PortUse(device)], app="wan")
     others = _others(row, gateway.lan_networks, MAX_NETWORKS)
     _unique("name", row, others)
@@ -90,6 +95,24 @@ def network_clean(row: LanNetwork) -> None:
     for field, own in zip(("address", "address6"), map(ip_network, row.prefixes), strict=False):
         if clash := next((each for each in known if ip_network(each[0]).overlaps(own)), None):
             raise InvalidInputError(field, f"{own} overlaps {clash[0]} of {clash[1]}")
+
+
+def _remote_network_check(row: LanNetwork) -> None:
+    """The network of remote devices is closed until a rule opens it."""
+    if row.interface.startswith(HIDDEN_PREFIX):
+        raise InvalidInputError("interface", "belongs to remote access; select a LAN port")
+    stored = LanNetwork.objects.filter(gateway=row.gateway, interface=REMOTE_INTERFACE).first()
+    if row.interface != REMOTE_INTERFACE:
+        if stored and stored.pk == row.pk and hasattr(row.gateway, "remote_access"):
+            raise InvalidInputError("interface", "cannot be changed while remote access uses this network")
+        return
+    if stored and stored.pk != row.pk:
+        raise InvalidInputError("interface", f"the network {stored} holds the remote devices already")
+    if row.zone != ISOLATED:
+        raise InvalidInputError("zone", "must be isolated for remote devices; zone rules then give people access")
+    for name in ("has_dhcp", "vlan", "address6"):
+        if getattr(row, name):
+            raise InvalidInputError(name, "must be off or empty in the network of remote devices")
 
 
 def reservation_clean(row: DhcpReservation) -> None:
@@ -180,6 +203,9 @@ def policy_clean(row: ZonePolicy) -> None:
     if unknown := named.difference(Site.objects.filter(name__in=named).values_list("name", flat=True)):
         number = next(at for at, rule in enumerate(rules, 1) if min(unknown) in rule.names("site"))
         raise InvalidInputError("rules", f"rule {number}: there is no site {quoted(min(unknown))}")
+    groups = {name for rule in rules for name in rule.names("group")}
+    if unknown := groups.difference(PeopleGroup.objects.filter(name__in=groups).values_list("name", flat=True)):
+        raise InvalidInputError("rules", f"there is no group {quoted(min(unknown))}; add it under Remote access > Groups")
     lists = {name for rule in rules for name in rule.names("list")}
     list_of("rules", sorted(lists), 0, MAX_LISTS, "different block lists")
     lists_check("rules", lists, Kind.ADDRESSES)

@@ -1,5 +1,9 @@
 """What a gateway's resolver tells each network, on the tab Security."""
 
+from apps.wan.formats.lan_spec import LanSpec
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
+from apps.wan.lan.engine.name_access import Access
+
 from collections.abc import Iterator
 from typing import Final
 
@@ -39,8 +43,11 @@ def _panel(own: GatewayPanels) -> SitePanel:
     )
     rows = []
     for row in status.networks if has_resolver else ():
-        access = name_access(row.name, row.zone, row.prefixes, rules, sites)
+        access = name_access(row.name, row.zone, row.prefixes, rules, LanSpec(sites=sites).prefixes_of)
         others = "; ".join(f"{prefix}: {WORDS[each]}" for prefix, each in access.items() if prefix)
+        if row.interface == REMOTE_INTERFACE:
+            access[""] |= Access.PUBLIC
+            others = "Also internal names, for the people whom a rule lets into the site"
         is_filtered = any(row.name in each.allowed for each in filters)
         rows.append(
             [

@@ -1,5 +1,8 @@
 """Changes to the LAN of a site. Pages, REST and configuration files all use these."""
 
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
+from apps.wan.remote.portal.models import RemoteAccess
+
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -125,6 +128,8 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
     with transaction.atomic():
         if isinstance(row, LanNetwork):
             routing_lock()
+            if row.interface == REMOTE_INTERFACE and RemoteAccess.objects.filter(gateway=row.gateway_id).exists():
+                raise InvalidInputError("", "remote access uses this network; turn that off first")
         if isinstance(row, ZonePolicy) and (
             users := list(row.users.values_list("gateway__name", flat=True)[:5])
         ):

@@ -1,5 +1,8 @@
 """What gateways tell of their tunnels: public keys, which the other ends get, and how the tunnels are."""
 
+from apps.wan.dynamic_dns.portal.services import password_revoke
+from apps.wan.remote.portal.services import access_revoke
+
 import re
 import time
 from base64 import b64encode
@@ -107,4 +110,6 @@ def gateway_revoke(device: Device) -> None:
     for pair in pairs:
         pair.probe_key_sealed = new_probe_key()
         pair.save(update_fields=["probe_key_sealed"])
+    access_revoke(gateway)
+    password_revoke(gateway)
     with_peers_mark([gateway.pk])

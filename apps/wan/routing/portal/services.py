@@ -139,6 +139,15 @@ def _publish(
     defer(with_peers_mark, [row.gateway_id])
 
 
+def parse_public_host(field: str, host: str) -> str:
+    """Return the address or DNS name at which others reach a gateway. Raises ``InvalidInputError``."""
+    try:
+        return host.lower() if _DNS_NAME.fullmatch(host.lower()) else parse_unicast(field, host)
+    except InvalidInputError as error:
+        limit = "must be an address or a DNS name like hq.example.com, without a port or prefix length"
+        raise InvalidInputError(field, f"{host[:70]!r} {limit}") from error
+
+
 def _public_addresses(gateway: Device, value: object) -> list[str]:
     field = "public_addresses"
     names = list(gateway.interfaces.values_list("name", flat=True))
@@ -149,11 +158,5 @@ def _public_addresses(gateway: Device, value: object) -> list[str]:
             raise InvalidInputError(field, f"{gateway} has no interface {interface[:20]!r} in the inventory")
         if interface in hosts:
             raise InvalidInputError(field, "must have one entry per interface, like wan1=203.0.113.2")
-        try:
-            hosts[interface] = (
-                host.lower() if _DNS_NAME.fullmatch(host.lower()) else parse_unicast(field, host)
-            )
-        except InvalidInputError as error:
-            limit = "must be an address or a DNS name like hq.example.com, without a port or prefix length"
-            raise InvalidInputError(field, f"{host[:70]!r} {limit}") from error
+        hosts[interface] = parse_public_host(field, host)
     return [f"{interface}={host}" if interface else host for interface, host in hosts.items()]

@@ -1,5 +1,7 @@
 """What routing between sites adds to the specs of gateways."""
 
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
+
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import replace
@@ -81,7 +83,10 @@ class RoutingSpecs:
             prefix for prefix in (settings.branch_summary if settings else ()) if not containing(prefix, own)
         ]
         trusted = (
-            each for row in self.networks[pair.gateway_b_id] if row.zone == TRUSTED for each in row.prefixes
+            each
+            for row in self.networks[pair.gateway_b_id]
+            if row.zone == TRUSTED or row.interface == REMOTE_INTERFACE
+            for each in row.prefixes
         )
         listed = [prefix for prefix in pair.remote_prefixes if not is_default_route(prefix)]
         lans = [prefix for prefix in trusted if not containing(prefix, listed)]

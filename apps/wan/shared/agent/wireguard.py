@@ -2,7 +2,7 @@
 
 import logging
 import os
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -29,6 +29,8 @@ class Peer:
     allowed: frozenset[str] = ALL_ADDRESSES
     has_preshared_key: bool = False
     handshake_at_s: float = field(default=0.0, compare=False)
+    received_bytes: int = field(default=0, compare=False)
+    sent_bytes: int = field(default=0, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +43,8 @@ class Settings:
     peers: list[Peer] = field(default_factory=list)
 
 
-def create(name: str) -> None:
-    """Create an interface, in the kernel if it has WireGuard.
+def create(name: str, *, is_urgent: bool = True) -> None:
+    """Create an interface, in the kernel if it has WireGuard. In user space, an urgent one has real-time priority.
 
     Raises:
         InvalidInputError: the device has neither implementation.
@@ -55,7 +57,7 @@ def create(name: str) -> None:
     except OSError:
         threads = max(LEAST_THREADS, len(os.sched_getaffinity(0)))
         try:
-            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, is_urgent=True)
+            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, is_urgent=is_urgent)
         except OSError as error:
             logger.warning("cannot create %s: %s", name, error)
             words = "tunnels need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
@@ -94,9 +96,10 @@ def _parse(lines: Iterable[str]) -> dict[str, Settings]:
         match ["" if value in ("(none)", "off") else value for value in line.split("\t")]:
             case [name, _, key, port, mark]:
                 found[name] = Settings(key, int(port), int(mark or "0", 16))
-            case [name, key, preshared, endpoint, allowed, handshake, _, _, keepalive]:
+            case [name, key, preshared, endpoint, allowed, handshake, received, sent, keepalive]:
                 prefixes = frozenset(allowed.split(","))
-                peer = Peer(key, endpoint, int(keepalive or 0), prefixes, bool(preshared), float(handshake))
+                traffic = float(handshake), int(received), int(sent)
+                peer = Peer(key, endpoint, int(keepalive or 0), prefixes, bool(preshared), *traffic)
                 found[name].peers.append(peer)
     return found
 
@@ -112,6 +115,27 @@ def configure(name: str, held: Settings, wanted: Settings, key_path: Path) -> No
     for peer in wanted.peers:
         words = ["allowed-ips", ",".join(sorted(peer.allowed)), "persistent-keepalive", str(peer.keepalive_s)]
         _wg("set", name, "peer", peer.key, *words, *(("endpoint", peer.endpoint) if peer.endpoint else ()))
+
+
+def listen(name: str, held: Settings, private_key: str, port: int) -> None:
+    """Give an interface its key and port. What it has already is not set again, which would lose packets."""
+    if held.public_key != _wg("pubkey", text=private_key).strip():
+        _wg("set", name, "private-key", "/dev/stdin", text=private_key)
+    if held.port != port:
+        _wg("set", name, "listen-port", str(port))
+
+
+def peers_remove(name: str, keys: Collection[str]) -> None:
+    """Remove some peers. The sessions of the others stay."""
+    if keys:
+        _wg("set", name, *(word for key in keys for word in ("peer", key, "remove")))
+
+
+def peers_add(name: str, allowed: Mapping[str, str]) -> None:
+    """Add peers by their keys, each with one prefix. The sessions of the others stay."""
+    if allowed:
+        text = "".join(f"[Peer]\nPublicKey={key}\nAllowedIPs={prefix}\n" for key, prefix in allowed.items())
+        _wg("addconf", name, "/dev/stdin", text=text)
 
 
 def change_port(name: str) -> None:

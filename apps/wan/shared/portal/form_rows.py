@@ -1,5 +1,7 @@
 """Rows of inputs for the settings that REST and files write as short texts, such as ``voice=150ms``."""
 
+from apps.wan.remote.portal.models import PeopleGroup, RemoteDevice
+
 import re
 from collections.abc import Sequence
 from typing import Final
@@ -40,6 +42,8 @@ def zone_rules() -> RowsField:
         "network": networks,
         "site": Site.objects.values_list("name", flat=True)[:MAX_CHOICES],
         "list": list_names(Kind.ADDRESSES),
+        "group": PeopleGroup.objects.values_list("name", flat=True)[:MAX_CHOICES],
+        "person": RemoteDevice.objects.order_by("owner__username").values_list("owner__username", flat=True).distinct()[:MAX_CHOICES],
     }
     ends = ["any", "internet", "sites", *(f"{kind}:{name}" for kind, each in names.items() for name in each)]
     return RowsField(

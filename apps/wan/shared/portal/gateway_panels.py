@@ -57,6 +57,12 @@ def visible_gateway(request: HttpRequest, name: str) -> Device:
     return device.stands_by.gateway if hasattr(device, "stands_by") else device
 
 
+def editable_gateway(name: str, *, is_branch: bool = False) -> Device:
+    """Return the gateway of a form: one that is no standby. Raises ``Http404``."""
+    rows = Device.objects.filter(roles__contains=["wan.gateway"], stands_by=None)
+    return get_object_or_404(rows.exclude(pairs_a=None) if is_branch else rows, name=name)
+
+
 def gateway_focus(gateway: Device) -> str:
     """Return the focus that puts a gateway first on its site's page; none if it is the only one."""
     others = gateway.site.devices.filter(roles__contains=["wan.gateway"], stands_by=None).exclude(

@@ -5,6 +5,8 @@ network is recognised by its interface, which a host cannot forge. A proxied con
 hooks instead of the forward hook, and has no interface on the side of the other site. ``verdicts.py`` mirrors them.
 """
 
+from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
+
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -78,6 +80,7 @@ class Site:
         peer: the address of the standby.
         blocked_addresses: interface and IP address of the hosts that are blocked by their MAC address.
         lists: the folders of the block lists that the device has.
+        remote_ports: those at which remote devices connect.
     """
 
     lan: LanSpec
@@ -86,6 +89,7 @@ class Site:
     peer: str = ""
     blocked_addresses: Collection[tuple[str, str]] = ()
     lists: Mapping[str, Path] = field(default_factory=dict)
+    remote_ports: Collection[int] = ()
 
     @property
     def known(self) -> list[str]:
@@ -138,6 +142,7 @@ class _Table:
         self._counts = counts
         self._site, self._lan, self._version, self._ip = site, site.lan, version, FAMILIES[version]
         self._sites = {name: f"site{at}" for at, name in enumerate(sorted(site.lan.sites or ()))}
+        self._people = {name: f"people{at}" for at, name in enumerate(sorted(site.lan.people or ()))}
         listed_names = sorted({name for rule in site.lan.rules for name in rule.names("list")})
         self._lists = {
             name: ListSets(at, version, site.listed_prefixes(name, version) if counts else ())
@@ -167,6 +172,7 @@ class _Table:
         yield chain(
             "transit",
             "",
+            self._against_bypass(),
             *self._against_spoofing(),
             *self._blocks("saddr", "daddr"),
             "ct state related accept",
@@ -180,6 +186,7 @@ class _Table:
             "input",
             ZONES_INPUT if self._counts else GUARD_ZONES_INPUT,
             'iifname "lo" accept',
+            self._against_bypass(),
             f"meta mark {PROXY_MARK:#x} fib daddr type != local goto transit",
             *self._gateway(),
         )
@@ -205,9 +212,9 @@ class _Table:
         yield interface_set("links", interfaces)
         yield interface_set("known", interfaces | underlays | lan.devices(*ZONES))
         yield named_set("probe_ports", "inet_service", [str(pair.probe_port) for pair in pairs])
-        yield named_set(
-            "tunnel_ports", "inet_service", [str(link.tunnel.port) for link in links if link.tunnel]
-        )
+        ports = [*(link.tunnel.port for link in links if link.tunnel), *self._site.remote_ports]
+        yield named_set("tunnel_ports", "inet_service", list(map(str, ports)))
+        yield from (prefix_set(self._people[name], version, each) for name, each in (lan.people or {}).items())
         yield prefix_set("neighbours", version, self._site.neighbours)
         yield from (prefix_set(self._sites[name], version, each) for name, each in (lan.sites or {}).items())
         for each in self._lists.values():
@@ -243,6 +250,11 @@ class _Table:
             f"iifname @links {self._ip} saddr @inside meta l4proto tcp reject with tcp reset {comment}",
             f"drop {comment}",
         )
+
+    def _against_bypass(self) -> str:
+        """A remote device's packet stays on its tunnel's interface only while the rules that pass it on are missing."""
+        rule = f'iifname "{HIDDEN_PREFIX}*" drop comment "remote access is being repaired"'
+        return rule if REMOTE_INTERFACE in self._lan.devices(ISOLATED) else ""
 
     def _against_spoofing(self) -> Iterator[str]:
         """The system may give a network more IPv6 prefixes, so only IPv4 is checked."""
@@ -383,13 +395,16 @@ class _Table:
                 return [f"{interface} @{zone}", *([other] if zone == TRUSTED else [])]
             case ("site", name):
                 return [f"{address} @{self._sites[name]}"] if name in self._sites else []
+            case ("person" | "group", _):
+                own = self._people.get(str(endpoint))
+                return [f'{interface} "{REMOTE_INTERFACE}" {address} @{own}'] if own else []
             case ("prefix", prefix):
                 return [f"{address} {prefix}"] if version_of(prefix) == self._version else []
         found = []
         for network in (each for each in self._lan.networks if each.name == endpoint.value):
             is_shared = sum(each.device == network.device for each in self._lan.networks) > 1
-            own = of_version(self._version, network.prefixes) if is_shared else []
+            prefixes = of_version(self._version, network.prefixes) if is_shared else []
             found.append(
-                " ".join([f'{interface} "{network.device}"', *(f"{address} {each}" for each in own)])
+                " ".join([f'{interface} "{network.device}"', *(f"{address} {each}" for each in prefixes)])
             )
         return found

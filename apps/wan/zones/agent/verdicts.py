@@ -1,5 +1,8 @@
 """What the rules of ``rules.py`` decide for a connection, without installing them."""
 
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
+from apps.wan.zones.engine.rules import PEOPLE
+
 from collections.abc import Iterable
 from functools import cache
 from ipaddress import ip_network
@@ -110,7 +113,8 @@ class Policy:
         ):
             return True
         if protocol == "udp":
-            is_tunnel = not self._is_restricted(client) and any(port == each.port for each in self._tunnels)
+            ports = (*(each.port for each in self._tunnels), *self._site.remote_ports)
+            is_tunnel = not self._is_restricted(client) and port in ports
             is_standby = client.address == self._site.peer or client.interface == STANDBY_INTERFACE
             return is_tunnel or port in _DHCP_PORTS or (is_standby and port in (SYNC_PORT, STANDBY_PORT))
         return protocol in ("ip:2", "ip:112") or (port == 179 and client.address in self._site.neighbours)
@@ -150,5 +154,6 @@ class Policy:
             return any(
                 len(sharing) == 1 or not prefixes or containing(end.address, prefixes) for prefixes in own
             )
-        prefixes = [value] if kind == "prefix" else (self._lan.sites or {}).get(value, ())
-        return kind in ("any", "gateway") or bool(containing(end.address, prefixes))
+        if kind in PEOPLE and end.interface != REMOTE_INTERFACE:
+            return False
+        return kind in ("any", "gateway") or bool(containing(end.address, self._lan.prefixes_of(endpoint)))

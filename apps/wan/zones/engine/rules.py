@@ -27,6 +27,9 @@ PRESET_DENIALS: Final = {
 }
 _WORDS: Final = ("any", "internet", "sites", "gateway")
 _NAMED: Final = re.compile(r"(zone|network|site|list):([a-z0-9][a-z0-9._-]{0,63})")
+# Their remote devices. The name of a person is that of a user, in lower case.
+PEOPLE: Final = ("person", "group")
+_PEOPLE: Final = re.compile(r"(person|group):([\w@.+-]{1,150})")
 _RULE: Final = re.compile(r"(allow|deny)\s+(?:from\s+)?(\S+)\s+to\s+(\S+)(.*)")
 _WEBSITE: Final = re.compile(r"(https?://)?[\w*.-]*\.[^\W\d][\w-]+\.?(/.*)?")
 _WEBSITE_HINT: Final = "To block a website by its name, use Block websites on the site's Security tab."
@@ -34,7 +37,7 @@ _EXAMPLE: Final = "allow site:hq to network:cameras tcp:554"
 
 
 class Endpoint(NamedTuple):
-    """One side of a rule. ``kind`` is one of ``_WORDS``, or ``zone``, ``network``, ``site``, ``list`` or ``prefix``."""
+    """One side of a rule. ``kind``: one of ``_WORDS`` or ``PEOPLE``, ``zone``, ``network``, ``site``, ``list`` or ``prefix``."""
 
     kind: str
     value: str = ""
@@ -67,7 +70,7 @@ class ZoneRule:
         return str(replace(self, comment=""))
 
     def names(self, kind: str) -> set[str]:
-        """Return the networks, sites or lists that it refers to."""
+        """Return the networks, sites, lists, people or groups that it refers to."""
         return {each.value for each in (self.source, self.destination) if each.kind == kind}
 
 
@@ -112,7 +115,7 @@ def rules_of(lines: Iterable[str]) -> tuple[ZoneRule, ...]:
 def _endpoint(field: str, text: str) -> Endpoint:
     if text in _WORDS:
         return Endpoint(text)
-    if named := _NAMED.fullmatch(text):
+    if named := _NAMED.fullmatch(text) or _PEOPLE.fullmatch(text):
         if named[1] == "zone" and named[2] not in ZONES:
             raise InvalidInputError(field, f"{quoted(text)} must be one of the zones {', '.join(ZONES)}")
         return Endpoint(named[1], named[2])
@@ -120,7 +123,7 @@ def _endpoint(field: str, text: str) -> Endpoint:
         if "%" not in text:
             return Endpoint("prefix", str(ip_network(text)))
     choices = (
-        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, list:NAME, "
+        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, list:NAME, person:NAME, group:NAME, "
         "an address, or a prefix without host bits"
     )
     hint = f". {_WEBSITE_HINT}" if _WEBSITE.fullmatch(text[:256]) else ""

@@ -1,5 +1,7 @@
 """REST of events, queries and actions. The declarations, not these views, decide who may call what."""
 
+from nfvportal.portal.accounts.access import Role, has_role
+
 from typing import Any, ClassVar
 
 from django.contrib.auth.models import User
@@ -37,13 +39,13 @@ RUN_FILTERS = ("action", "subject", "actor")
 
 
 class HasAnyRole(BasePermission):
-    """Admits every user with a role, including site-restricted ones."""
+    """Admits every viewer, including site-restricted ones."""
 
     message = "this requires the role viewer"
 
     def has_permission(self, request: Request, view: APIView) -> bool:
         """Decide before the view runs."""
-        return role_of(request.user) is not None
+        return has_role(request.user, Role.VIEWER, by_site=True)
 
 
 class InterfaceView(APIView):

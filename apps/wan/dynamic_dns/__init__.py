@@ -1,0 +1,1 @@
+"""A DNS name that follows a site's working line."""

@@ -1,0 +1,1 @@
+"""Dynamic DNS in the portal."""

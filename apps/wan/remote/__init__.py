@@ -1,0 +1,1 @@
+"""Remote access for people's devices, with WireGuard."""

@@ -1,0 +1,1 @@
+"""Remote access in the portal."""

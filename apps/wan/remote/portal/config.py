@@ -1,0 +1,83 @@
+"""The configuration sections of remote access."""
+
+from collections.abc import Iterator, Sequence
+
+from django.contrib.auth.models import User
+from django.db.models import QuerySet
+from django.db.models.functions import Lower
+from django.template.defaultfilters import pluralize
+
+from apps.wan.remote.portal.api import PeopleGroupSerializer, RemoteAccessSerializer
+from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevice
+from apps.wan.remote.portal.services import access_delete, access_save, group_delete, group_save
+from apps.wan.shared.portal.gateway_section import GatewaySection
+from apps.wan.zones.engine.rules import rules_of
+from nfvportal.portal.config.models import ChangeRecord
+from nfvportal.portal.config.section import Data, Section
+
+MANUAL = "wan/remote-access.md"
+
+
+class Access(GatewaySection):
+    """Remote access at gateways. Its key and its devices are not configuration."""
+
+    serializer = RemoteAccessSerializer
+    key = ("gateway",)
+    manual = MANUAL
+    tab = "security/#remote-access"
+    loses = "key and devices"
+
+    def rows(self) -> QuerySet[RemoteAccess]:
+        """Return that of all gateways."""
+        return RemoteAccess.objects.select_related("gateway")
+
+    def save(self, row: RemoteAccess | None, fields: Data) -> RemoteAccess:
+        """Save with an audit entry."""
+        return access_save(access=row or RemoteAccess(), fields=fields, actor=self.actor)
+
+    def delete(self, row: RemoteAccess) -> None:
+        """Delete with an audit entry."""
+        access_delete(access=row, actor=self.actor)
+
+    def dependents(self, row: RemoteAccess) -> Iterator[str]:
+        """Count its devices."""
+        if count := row.devices.count():
+            yield f"{count:,} VPN device{pluralize(count, ' is,s are')} revoked."
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of what the files of existing devices lack, and of rules for a person who is no user."""
+        for each in (each for each in records if each.section == "wan.remote_access" and each.action == "update"):
+            in_files = each.after.keys() & {"endpoint", "port", "is_full_tunnel"}
+            if in_files and RemoteDevice.objects.filter(access=each.object_id).exists():
+                yield f"The devices at {each.key[0]} need new files to follow this change."
+        for each in (each for each in records if each.section == "wan.zone_policies" and "rules" in each.after):
+            before, after = (_people(values.get("rules", ())) for values in (each.before, each.after))
+            users = User.objects.annotate(own=Lower("username")).filter(own__in=after - before)
+            for name in sorted(after - before - set(users.values_list("own", flat=True))):
+                yield f"There is no user {name}. The rules for person:{name} apply to whoever gets that name."
+
+
+def _people(lines: Sequence[str]) -> set[str]:
+    return {name for rule in rules_of(lines) for name in rule.names("person")}
+
+
+class Groups(Section):
+    """Groups of people, for zone rules."""
+
+    serializer = PeopleGroupSerializer
+    unordered = ("members",)
+    fixed = ("name",)
+    manual = MANUAL
+
+    def rows(self) -> QuerySet[PeopleGroup]:
+        """Return all groups."""
+        return PeopleGroup.objects.prefetch_related("members")
+
+    def save(self, row: PeopleGroup | None, fields: Data) -> PeopleGroup:
+        """Save with an audit entry."""
+        return group_save(group=row or PeopleGroup(), fields=fields, actor=self.actor)
+
+    def delete(self, row: PeopleGroup) -> None:
+        """Delete with an audit entry."""
+        group_delete(group=row, actor=self.actor)
