@@ -1,16 +1,15 @@
 """REST addresses of ``wan``."""
 
-from apps.wan.dynamic_dns.portal.api import DynamicDnsViewSet
-from apps.wan.remote.portal import api as remote
-
 from django.urls import path
 from rest_framework.routers import SimpleRouter
 
 from apps.wan.diagnostics.portal.api import GatewayTroubleshootView, TroubleshootView
+from apps.wan.dynamic_dns.portal.api import DynamicDnsViewSet
 from apps.wan.history.portal import api as history
 from apps.wan.internet.portal.api import WanSettingsViewSet
 from apps.wan.lan.portal import api as lan
 from apps.wan.pairs.portal import api as views
+from apps.wan.remote.portal import api as remote
 from apps.wan.routing.portal import api as routing
 from apps.wan.uplinks.portal.api import UplinkStatusViewSet, UplinkViewSet
 

@@ -147,7 +147,8 @@ MANIFEST = AppManifest(
             description="Router of a site: Internet access with failover, LAN, firewall and SD-WAN tunnels.",
             requires="`wireguard-tools` for tunnels, and `wireguard-go` if the kernel has no WireGuard. "
             "Optional: `keepalived`, `openssl` and `conntrackd` for a standby, `dnsmasq-base` for LAN networks, "
-            "`unbound` for web filters, `ddclient` and `bind9-dnsutils` for dynamic DNS, `bird2` for BGP, kernel MPTCP and "
+            "`unbound` for web filters, `ddclient` and `bind9-dnsutils` for dynamic DNS, "
+            "`bird2` for BGP, kernel MPTCP and "
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
         "wan.host": AgentRole(

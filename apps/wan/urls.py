@@ -1,16 +1,15 @@
 """URLs of the WAN pages."""
 
-from apps.wan.dynamic_dns.portal import views as dynamic_dns
-from apps.wan.remote.portal import views as remote
-
 from django.urls import path
 
 from apps.wan.diagnostics.portal import views as tools
+from apps.wan.dynamic_dns.portal import views as dynamic_dns
 from apps.wan.gateway.portal import form_pages as lan
 from apps.wan.gateway.portal import moved
 from apps.wan.history.portal import report_views as report
 from apps.wan.lan.portal import host_views as lan_hosts
 from apps.wan.pairs.portal import views as pairs
+from apps.wan.remote.portal import views as remote
 from apps.wan.standby.portal import views as standby
 
 urlpatterns = [
@@ -50,7 +49,9 @@ urlpatterns = [
     path("gateways/<str:name>/remote-access/", remote.settings_page, name="wan-remote-access"),
     path("gateways/<str:name>/remote-access/key/", remote.key_page, name="wan-remote-key"),
     path("gateways/<str:name>/remote-access/devices/", remote.site_devices, name="wan-remote-devices"),
-    path("gateways/<str:name>/remote-access/devices/add/", remote.device_add_page, name="wan-remote-device-add"),
+    path(
+        "gateways/<str:name>/remote-access/devices/add/", remote.device_add_page, name="wan-remote-device-add"
+    ),
     path("my-devices/", remote.own_devices, name="wan-own-devices"),
     path("vpn-devices/<int:pk>/", remote.device_page, name="wan-remote-device"),
     path("gateways/<str:name>/policies/add/", lan.zone_policy, name="wan-zone-policy-add"),

@@ -4,11 +4,10 @@ Only hosts that get all names, unfiltered, ask the resolver itself. The zones' r
 small resolver on a port of its own.
 """
 
-from apps.wan.formats.remote_spec import REMOTE_INTERFACE
-
 from typing import Final, NamedTuple
 
 from apps.wan.formats.lan_spec import MAX_NETWORKS, LanSpec, Network
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.engine.name_access import Access, name_access
 from apps.wan.shared.engine.site_prefixes import containing
 from nfvportal.common.name_lists import NameFilter

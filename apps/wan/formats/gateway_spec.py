@@ -4,8 +4,6 @@ An invalid pair does not affect the others. The first portals sent one pair at t
 and name; an updated agent may still find that form on its disk.
 """
 
-from apps.wan.formats.remote_spec import DynamicName, Listener
-
 import contextlib
 import re
 from collections.abc import Iterable, Mapping
@@ -25,6 +23,7 @@ from apps.wan.formats.pair_spec import (
     PairSpec,
     QueuedClass,
 )
+from apps.wan.formats.remote_spec import DynamicName, Listener
 from apps.wan.formats.settings import (
     STANDBY_AGENT_TIMEOUT_S,
     STANDBY_HOLD_DOWN_S,

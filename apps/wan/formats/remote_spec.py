@@ -16,7 +16,9 @@ DYNDNS2, NSUPDATE = "dyndns2", "nsupdate"
 KEY: Final = re.compile("[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
 parse_key = pattern(KEY, "a key of WireGuard")
 # What a configuration file of ddclient takes as one quoted value.
-parse_word = pattern(re.compile(r"[!$-&(-\[\]-~]{0,200}"), "at most 200 ASCII characters, without spaces, quotes, # and \\")
+parse_word = pattern(
+    re.compile(r"[!$-&(-\[\]-~]{0,200}"), "at most 200 ASCII characters, without spaces, quotes, # and \\"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,9 +4,6 @@ Django's groups hold who has which role. Who is limited to some sites is refused
 ``by_site`` and shows only rows of ``within_sites``: a page, endpoint or topic that forgets it opens to nobody.
 """
 
-from nfvportal.plugins import NavItem
-from nfvportal.plugins.registry import registry
-
 from collections.abc import Callable
 from functools import partial, wraps
 from typing import Concatenate, ParamSpec, TypeVar
@@ -21,7 +18,8 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
 from django.urls import Resolver404, resolve
 
-from nfvportal.plugins import UserRole
+from nfvportal.plugins import NavItem, UserRole
+from nfvportal.plugins.registry import registry
 
 P = ParamSpec("P")
 M = TypeVar("M", bound=Model)
@@ -107,7 +105,11 @@ def role_required(
         @wraps(view)
         def guarded(request: HttpRequest, *args: P.args, **kwargs: P.kwargs) -> HttpResponse:
             if not has_role(request.user, minimum, by_site=by_site):
-                if request.path == "/" and role_of(request.user) == Role.MEMBER and (pages := personal_pages()):
+                if (
+                    request.path == "/"
+                    and role_of(request.user) == Role.MEMBER
+                    and (pages := personal_pages())
+                ):
                     return redirect(pages[0].url)
                 if request.path == "/" and sites_of(request.user) is not None:
                     return redirect("devices")  # the start page is about the whole network

@@ -1,7 +1,5 @@
 """How allauth works here: who comes by single sign-on gets which role, and second factors leave an audit entry."""
 
-from nfvportal.portal.accounts.services import apps_tell
-
 import logging
 from typing import Any, Final
 
@@ -20,7 +18,7 @@ from nfvportal.portal.accounts.access import RANK, Role
 from nfvportal.portal.accounts.claims import Claims
 from nfvportal.portal.accounts.sealing import seal, unseal
 from nfvportal.portal.accounts.second_factor import enrolment_note
-from nfvportal.portal.accounts.services import role_set
+from nfvportal.portal.accounts.services import apps_tell, role_set
 from nfvportal.portal.audit.services import audit_record
 
 logger = logging.getLogger(__name__)

@@ -1,7 +1,5 @@
 """Users and groups in the admin. Every change leaves an audit entry, and who loses rights loses them at once."""
 
-from nfvportal.portal.accounts.services import apps_tell
-
 from typing import Any
 
 from allauth.account.models import EmailAddress
@@ -18,7 +16,7 @@ from django.http import HttpRequest, HttpResponse
 from nfvportal.portal.accounts.access import RANK, Role, role_of
 from nfvportal.portal.accounts.guarded_admin import GuardedAdmin
 from nfvportal.portal.accounts.models import SiteLimit
-from nfvportal.portal.accounts.services import access_end, access_tell
+from nfvportal.portal.accounts.services import access_end, access_tell, apps_tell
 from nfvportal.portal.audit.journal import journal
 from nfvportal.portal.audit.services import audit_record
 

@@ -1,7 +1,5 @@
 """What every page's template knows."""
 
-from nfvportal.portal.accounts.access import personal_pages
-
 from typing import Any
 
 from django.conf import settings
@@ -9,7 +7,7 @@ from django.http import HttpRequest
 
 from nfvportal import __version__
 from nfvportal.plugins.registry import registry
-from nfvportal.portal.accounts.access import Role, has_role, role_of, sites_of
+from nfvportal.portal.accounts.access import Role, has_role, personal_pages, role_of, sites_of
 from nfvportal.portal.accounts.second_factor import is_required_of
 from nfvportal.portal.web.pages.time_range import PRESETS
 

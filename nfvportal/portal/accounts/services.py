@@ -1,13 +1,11 @@
 """Writes of accounts: API tokens and the brake on guessed passwords."""
 
-from pkgutil import resolve_name
-from nfvportal.plugins.registry import registry
-
 import hashlib
 import ipaddress
 import logging
 import secrets
 from datetime import timedelta
+from pkgutil import resolve_name
 
 import redis
 from allauth.mfa.models import Authenticator
@@ -18,6 +16,7 @@ from django.db.models import Count, Q
 from django.utils import timezone
 
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import RANK, Role
 from nfvportal.portal.accounts.models import ApiToken, LoginAttempt
 from nfvportal.portal.audit.services import audit_record

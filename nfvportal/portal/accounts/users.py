@@ -1,18 +1,16 @@
 """Users with their role and site restrictions, written outside the admin. Passwords are never touched."""
 
-from collections.abc import Collection
-from allauth.socialaccount.models import SocialAccount
-from django.conf import settings
-from nfvportal.portal.accounts.claims import Claims
-
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
+from allauth.socialaccount.models import SocialAccount
+from django.conf import settings
 from django.contrib.auth.models import Group, User
 from django.db import transaction
 from django.db.models import QuerySet
 
 from nfvportal.portal.accounts.access import RANK, AnyUser, Role, role_of
+from nfvportal.portal.accounts.claims import Claims
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.accounts.services import access_end, access_tell
 from nfvportal.portal.audit.journal import recorded

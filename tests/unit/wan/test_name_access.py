@@ -1,9 +1,8 @@
 """The names that a host may resolve follow from its zone and rules."""
 
-from apps.wan.formats.lan_spec import LanSpec
-
 import pytest
 
+from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.lan.engine.name_access import Access, name_access
 from apps.wan.zones.agent.list_sets import ListSets
 from apps.wan.zones.engine.rules import rules_of

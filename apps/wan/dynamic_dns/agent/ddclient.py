@@ -22,7 +22,9 @@ class Ddclient:
 
     def __init__(self, folder: Path) -> None:
         self._table = NftTable(TABLE)
-        self._config, self._cache, self._key = (folder / f"ddclient.{each}" for each in ("conf", "cache", "key"))
+        self._config, self._cache, self._key = (
+            folder / f"ddclient.{each}" for each in ("conf", "cache", "key")
+        )
 
     def steer(self, mark: int, local: str = "") -> None:
         """Send its packets through the line with a mark, apart from those to a set of local prefixes. 0: no rules."""
@@ -49,7 +51,9 @@ class Ddclient:
         group = "setpriv", f"--regid={GROUP_ID}", "--clear-groups"
         options = "-daemon=0", "-foreground", "-file", str(self._config), "-cache", str(self._cache)
         # It reports most failures only in words, on either stream.
-        output = run_program("sh", "-c", '"$@" 2>&1 || true', "sh", *group, "ddclient", *options, timeout_s=4 * TIMEOUT_S)
+        output = run_program(
+            "sh", "-c", '"$@" 2>&1 || true', "sh", *group, "ddclient", *options, timeout_s=4 * TIMEOUT_S
+        )
         cached = self._cache.read_text() if self._cache.exists() else ""
         found = re.search(r"\bip(?:v4)?=([\d.]+)", cached)
         if found and not re.search("FAILED|FATAL|unable to determine", output) and address in ("", found[1]):

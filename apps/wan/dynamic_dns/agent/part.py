@@ -85,13 +85,19 @@ class DynamicDnsPart(Part):
 
     def _wanted(self) -> _Wanted | None:
         state, down = self.state, self.state.down_providers()
-        working = sorted((each for each in state.own_uplinks if each.name not in down), key=lambda each: each.is_metered)
+        working = sorted(
+            (each for each in state.own_uplinks if each.name not in down), key=lambda each: each.is_metered
+        )
         if not (working and (name := state.settings.dynamic_name)):
             return None
         port = working[0].name
         held = (each.partition("/")[0] for each in of_version(4, interface_addresses().get(port, ())))
-        public = (each for each in (state.shared_uplinks.get(port), *held) if each and not containing(each, PRIVATE))
-        return _Wanted(name, port, provider_mark(working[0]), (name.addresses or {}).get(port) or next(public, ""))
+        public = (
+            each for each in (state.shared_uplinks.get(port), *held) if each and not containing(each, PRIVATE)
+        )
+        return _Wanted(
+            name, port, provider_mark(working[0]), (name.addresses or {}).get(port) or next(public, "")
+        )
 
     async def _update(self, wanted: _Wanted) -> bool:
         report = {"name": wanted.name.name, "uplink": wanted.uplink, "address": "", "error": ""}
@@ -108,6 +114,10 @@ class DynamicDnsPart(Part):
         if report != self._report:
             self._report, error = report, report.get("error")
             fix = "Check its server and password on the site's WAN tab."
-            failures = [Result("lan", "failed", f"{report['name']} cannot be updated: {error}", fix)] if error else []
+            failures = (
+                [Result("lan", "failed", f"{report['name']} cannot be updated: {error}", fix)]
+                if error
+                else []
+            )
             self.state.set_findings(self, failures)
             self.state.report_soon()

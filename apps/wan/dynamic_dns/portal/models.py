@@ -18,16 +18,22 @@ class DynamicDns(models.Model):
         choices={DYNDNS2: "dyndns2, over HTTPS", NSUPDATE: "RFC 2136, with a TSIG key of HMAC-SHA256"},
         help_text="Most providers of dynamic DNS offer dyndns2.",
     )
-    server = models.CharField(max_length=200, help_text="The host that takes the updates, e.g. update.example.net.")
-    login = models.CharField(max_length=200, help_text="The user at the provider, or the name of the TSIG key.")
+    server = models.CharField(
+        max_length=200, help_text="The host that takes the updates, e.g. update.example.net."
+    )
+    login = models.CharField(
+        max_length=200, help_text="The user at the provider, or the name of the TSIG key."
+    )
     password_sealed = models.TextField(blank=True, default="", editable=False)
     address_url = models.CharField(
         "address lookup",
         max_length=200,
         default="https://api.ipify.org/",
-        help_text="Returns the caller's address. It is asked only about a line behind NAT without a configured public address.",
+        help_text="Returns the caller's address. Only a line behind NAT without a public address needs it.",
     )
-    report = models.JSONField(default=dict, editable=False, help_text="uplink, address and error of the last update.")
+    report = models.JSONField(
+        default=dict, editable=False, help_text="uplink, address and error of the last update."
+    )
 
     class Meta:
         verbose_name = verbose_name_plural = "dynamic DNS"
@@ -39,4 +45,6 @@ class DynamicDns(models.Model):
     @property
     def password(self) -> str:
         """Empty if it was removed, or cannot be decrypted."""
-        return unseal(self.password_sealed) if self.password_sealed and can_unseal(self.password_sealed) else ""
+        return (
+            unseal(self.password_sealed) if self.password_sealed and can_unseal(self.password_sealed) else ""
+        )

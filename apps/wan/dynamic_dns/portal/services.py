@@ -1,7 +1,7 @@
 """Changes to dynamic DNS, and what gateways report of it."""
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from django.db import transaction
@@ -93,7 +93,9 @@ def password_revoke(gateway: Device) -> None:
 
 def updates_record(states: Sequence[Event]) -> None:
     """Store the last update in the states of gateways, oldest first."""
-    reports = {each.device_id: each.data.get("dynamic_name") for each in states if each.data.get("dynamic_name")}
+    reports = {
+        each.device_id: each.data.get("dynamic_name") for each in states if each.data.get("dynamic_name")
+    }
     for gateway_id, report in reports.items():
         if isinstance(report, dict):
             values = {name: str(report.get(name, "")).replace("\0", "")[:300] for name in _REPORTED}

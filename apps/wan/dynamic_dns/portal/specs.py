@@ -11,7 +11,15 @@ def dynamic_names(gateway_ids: Collection[int]) -> dict[int, DynamicName]:
     """Return the name of each of some gateways that has one, and its password."""
     rows = DynamicDns.objects.filter(gateway__in=gateway_ids).select_related("gateway__routing")
     return {
-        row.gateway_id: DynamicName(row.name, row.protocol, row.server, row.login, row.password, row.address_url, _addresses(row) or None)
+        row.gateway_id: DynamicName(
+            row.name,
+            row.protocol,
+            row.server,
+            row.login,
+            row.password,
+            row.address_url,
+            _addresses(row) or None,
+        )
         for row in rows
         if row.password
     }

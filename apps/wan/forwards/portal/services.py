@@ -1,7 +1,5 @@
 """Checks that each port forward of a gateway has its public ports to itself."""
 
-from apps.wan.remote.portal.models import RemoteAccess
-
 from collections.abc import Iterator
 from itertools import product
 from typing import Final, Literal, NamedTuple
@@ -14,6 +12,7 @@ from apps.wan.internet.portal.models import WanSettings
 from apps.wan.lan.portal.models import LanSettings, PortForward
 from apps.wan.pairs.portal.models import CARRIES_INTERNET, SitePair
 from apps.wan.qos.engine.traffic_classes import ranges_of
+from apps.wan.remote.portal.models import RemoteAccess
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.services import ports_text
 from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device

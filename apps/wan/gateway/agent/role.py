@@ -1,8 +1,5 @@
 """Role ``wan.gateway``: runs the parts of a gateway in order, whenever the spec or the kernel has changed."""
 
-from apps.wan.dynamic_dns.agent.part import DynamicDnsPart
-from apps.wan.remote.agent.part import RemotePart
-
 import asyncio
 import contextlib
 import gc
@@ -20,6 +17,7 @@ from apps.wan.bonding.agent.spreading.part import SpreadingPart
 from apps.wan.bonding.agent.subflows.part import SubflowsPart
 from apps.wan.diagnostics.agent.checks.part import DiagnosticsPart
 from apps.wan.diagnostics.agent.tools.runner import Tools
+from apps.wan.dynamic_dns.agent.part import DynamicDnsPart
 from apps.wan.firewall.agent.part import FirewallPart
 from apps.wan.formats.gateway_spec import SITE, GatewaySettings, parse_gateway_spec, parse_settings
 from apps.wan.formats.lan_spec import LanSpec
@@ -37,6 +35,7 @@ from apps.wan.pairs.agent.headquarters.part import HeadquartersPart
 from apps.wan.pairs.agent.links.part import LinksPart, SiteRoutesPart
 from apps.wan.pairs.agent.tunnels.part import TunnelsPart
 from apps.wan.qos.agent.part import DuplicationPart, NamesPart, QueuesPart, SteeringPart
+from apps.wan.remote.agent.part import RemotePart
 from apps.wan.reservations.agent.part import ReservationReportsPart, ReservationsPart
 from apps.wan.routing.agent.part import BgpPart
 from apps.wan.shared.agent.part import GatewayState, Part

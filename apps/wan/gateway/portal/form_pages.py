@@ -1,7 +1,5 @@
 """The forms behind the tabs of a site's page."""
 
-from apps.wan.shared.portal.gateway_panels import editable_gateway
-
 from functools import partial
 from typing import Final
 
@@ -19,6 +17,7 @@ from apps.wan.pairs.portal.forms import (
     PrivateLineForm,
 )
 from apps.wan.pairs.portal.models import WanLink
+from apps.wan.shared.portal.gateway_panels import editable_gateway
 from apps.wan.uplinks.portal.forms import UplinkAddForm
 from apps.wan.uplinks.portal.models import PROVIDER_FIELDS
 from nfvportal.portal.accounts.access import Role, role_required

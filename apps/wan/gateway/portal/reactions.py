@@ -1,7 +1,5 @@
 """What follows from the events of gateways: states, failovers, maps and alarms, for many site pairs at once."""
 
-from apps.wan.dynamic_dns.portal.services import updates_record
-
 from collections.abc import Collection, Mapping, Sequence
 from copy import copy
 from typing import Final
@@ -10,6 +8,7 @@ from django.db.models import Prefetch, Q
 from django.utils import timezone
 
 from apps.wan.diagnostics.portal import services as diagnoses
+from apps.wan.dynamic_dns.portal.services import updates_record
 from apps.wan.gateway.portal.specs import described_pairs
 from apps.wan.lan.portal import reports as lan_reports
 from apps.wan.pairs.engine.pair_verdict import WORKING

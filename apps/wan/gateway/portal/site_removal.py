@@ -1,8 +1,5 @@
 """What the removal of a site deletes of the WAN, and what other sites lose."""
 
-from apps.wan.dynamic_dns.portal.models import DynamicDns
-from apps.wan.remote.portal.models import RemoteAccess
-
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final
@@ -10,10 +7,12 @@ from typing import Final
 from django.db.models import Q
 from django.utils.text import capfirst
 
+from apps.wan.dynamic_dns.portal.models import DynamicDns
 from apps.wan.gateway.portal.specs import described_pairs
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, PortForward, ZonePolicy
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.services import pairs_delete
+from apps.wan.remote.portal.models import RemoteAccess
 from apps.wan.reservations.portal.models import Reservation
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
 from apps.wan.routing.portal.services import routing_delete

@@ -1,8 +1,5 @@
 """What gateways shall do: functions of the database, see ``inventory/desired.py``."""
 
-from apps.wan.dynamic_dns.portal.specs import dynamic_names
-from apps.wan.remote.portal.specs import RemoteSpecs
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -25,6 +22,7 @@ from django.utils.text import get_text_list
 from apps.wan.bonding.portal.lasting_proxy import LastingProxies
 from apps.wan.bonding.settings import BondingOptions
 from apps.wan.diagnostics.portal.models import pending_diagnoses
+from apps.wan.dynamic_dns.portal.specs import dynamic_names
 from apps.wan.firewall.portal.specs import FirewallSpecs
 from apps.wan.formats.gateway_spec import (
     AskedPair,
@@ -60,6 +58,7 @@ from apps.wan.pairs.portal.models import Drill, DrillState, MapEpoch, SitePair, 
 from apps.wan.pairs.settings import MonitoringOptions
 from apps.wan.qos.engine.class_limits import Limit, parse_limit
 from apps.wan.qos.engine.traffic_classes import VOICE
+from apps.wan.remote.portal.specs import RemoteSpecs
 from apps.wan.reservations.portal.specs import reservation_specs
 from apps.wan.routing.portal.specs import RoutingSpecs
 from apps.wan.shared.engine.addresses import bypassed_ports, is_port, of_version, parse_shared

@@ -1,7 +1,5 @@
 """Sorts what agents measure by kind, and stores the kinds that have no module of their own."""
 
-from apps.wan.remote.portal.devices import reports_ingest
-
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import partial
@@ -27,6 +25,7 @@ from apps.wan.pairs.portal.models import ClassRates, HostSubflows, ProxyUse, Sit
 from apps.wan.pairs.portal.reports import known_links, moment_of
 from apps.wan.pairs.portal.selectors import arrivals_of, proxy_data
 from apps.wan.qos.portal.services import volumes_add
+from apps.wan.remote.portal.devices import reports_ingest
 from apps.wan.reservations.portal.reports import reservation_samples_ingest
 from apps.wan.shared.portal.ownership import gateway_ids
 from apps.wan.shared.portal.rows import (

@@ -3,10 +3,6 @@
 Each function raises ``InvalidInputError``, which names the field.
 """
 
-from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
-from apps.wan.remote.portal.models import PeopleGroup
-from apps.wan.zones.engine.rules import ISOLATED
-
 import re
 from collections.abc import Callable, Iterable
 from ipaddress import IPv4Address, IPv4Interface, ip_address, ip_network
@@ -26,15 +22,18 @@ from apps.wan.formats.lan_spec import (
     parse_host,
 )
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
+from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
 from apps.wan.internet.engine.policy import MAX_INBOUND, parse_inbound
 from apps.wan.lan.engine import values
 from apps.wan.lan.engine.dhcp_options import check_option
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
 from apps.wan.lan.portal.specs import site_prefixes
 from apps.wan.pairs.portal.models import VirtualSubnet, prefix_overlaps
+from apps.wan.remote.portal.models import PeopleGroup
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.standby.portal.shared_addresses import shared_addresses
 from apps.wan.zones.engine.rules import (
+    ISOLATED,
     MAX_LISTS,
     MAX_RULES,
     ZONES,
@@ -109,7 +108,9 @@ def _remote_network_check(row: LanNetwork) -> None:
     if stored and stored.pk != row.pk:
         raise InvalidInputError("interface", f"the network {stored} holds the remote devices already")
     if row.zone != ISOLATED:
-        raise InvalidInputError("zone", "must be isolated for remote devices; zone rules then give people access")
+        raise InvalidInputError(
+            "zone", "must be isolated for remote devices; zone rules then give people access"
+        )
     for name in ("has_dhcp", "vlan", "address6"):
         if getattr(row, name):
             raise InvalidInputError(name, "must be off or empty in the network of remote devices")
@@ -204,8 +205,12 @@ def policy_clean(row: ZonePolicy) -> None:
         number = next(at for at, rule in enumerate(rules, 1) if min(unknown) in rule.names("site"))
         raise InvalidInputError("rules", f"rule {number}: there is no site {quoted(min(unknown))}")
     groups = {name for rule in rules for name in rule.names("group")}
-    if unknown := groups.difference(PeopleGroup.objects.filter(name__in=groups).values_list("name", flat=True)):
-        raise InvalidInputError("rules", f"there is no group {quoted(min(unknown))}; add it under Remote access > Groups")
+    if unknown := groups.difference(
+        PeopleGroup.objects.filter(name__in=groups).values_list("name", flat=True)
+    ):
+        raise InvalidInputError(
+            "rules", f"there is no group {quoted(min(unknown))}; add it under Remote access > Groups"
+        )
     lists = {name for rule in rules for name in rule.names("list")}
     list_of("rules", sorted(lists), 0, MAX_LISTS, "different block lists")
     lists_check("rules", lists, Kind.ADDRESSES)

@@ -1,14 +1,12 @@
 """What a gateway's resolver tells each network, on the tab Security."""
 
-from apps.wan.formats.lan_spec import LanSpec
-from apps.wan.formats.remote_spec import REMOTE_INTERFACE
-from apps.wan.lan.engine.name_access import Access
-
 from collections.abc import Iterator
 from typing import Final
 
 from django.http import HttpRequest
 
+from apps.wan.formats.lan_spec import LanSpec
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.engine.name_access import Access, name_access
 from apps.wan.lan.portal.specs import site_prefixes
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels

@@ -1,14 +1,12 @@
 """Changes to the LAN of a site. Pages, REST and configuration files all use these."""
 
-from apps.wan.formats.remote_spec import REMOTE_INTERFACE
-from apps.wan.remote.portal.models import RemoteAccess
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
 from django.db import models, transaction
 
 from apps.wan.formats.lan_spec import HEADQUARTERS
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.forwards.portal.services import forwards_check
 from apps.wan.lan.portal import checks as lan_checks
 from apps.wan.lan.portal.host_records import host_records_delete
@@ -20,6 +18,7 @@ from apps.wan.lan.portal.models import (
     ZonePolicy,
 )
 from apps.wan.pairs.portal.services import pair_save
+from apps.wan.remote.portal.models import RemoteAccess
 from apps.wan.routing.portal.services import gateway_check
 from apps.wan.routing.portal.site_routes import policy_users_mark, routing_lock, with_peers_mark
 from apps.wan.standby.portal.services import with_standbys_mark
@@ -128,7 +127,10 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
     with transaction.atomic():
         if isinstance(row, LanNetwork):
             routing_lock()
-            if row.interface == REMOTE_INTERFACE and RemoteAccess.objects.filter(gateway=row.gateway_id).exists():
+            if (
+                row.interface == REMOTE_INTERFACE
+                and RemoteAccess.objects.filter(gateway=row.gateway_id).exists()
+            ):
                 raise InvalidInputError("", "remote access uses this network; turn that off first")
         if isinstance(row, ZonePolicy) and (
             users := list(row.users.values_list("gateway__name", flat=True)[:5])

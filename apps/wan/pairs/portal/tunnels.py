@@ -1,8 +1,5 @@
 """What gateways tell of their tunnels: public keys, which the other ends get, and how the tunnels are."""
 
-from apps.wan.dynamic_dns.portal.services import password_revoke
-from apps.wan.remote.portal.services import access_revoke
-
 import re
 import time
 from base64 import b64encode
@@ -14,10 +11,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from django.db import transaction
 from django.db.models import Q
 
+from apps.wan.dynamic_dns.portal.services import password_revoke
 from apps.wan.pairs.portal.announcements import LinkChange, announce_links
 from apps.wan.pairs.portal.models import SitePair, TunnelEnd, WanLink
 from apps.wan.pairs.portal.probe_keys import new_probe_key
 from apps.wan.pairs.portal.reports import MAX_AT_S, known_links, listed_rows, moment_of, trust_test
+from apps.wan.remote.portal.services import access_revoke
 from apps.wan.routing.portal.site_routes import with_peers_mark
 from apps.wan.shared.portal.rows import NAME
 from apps.wan.standby.portal.models import Standby

@@ -1,8 +1,8 @@
 """The interfaces of remote access.
 
-The rest of the gateway sees the devices as the hosts of an ordinary Ethernet network, so that zones, chains, DNS and usage
-need nothing special. That network is on a veth pair. Rules at its far end move packets to and from the WireGuard
-interfaces, before the IP stack sees them. Both ends have one MAC address and use no ARP, so every frame is for the other.
+The rest of the gateway sees the devices as the hosts of an ordinary Ethernet network, so that zones, chains, DNS and
+usage need nothing special. That network is on a veth pair. Rules at its far end move packets to and from the WireGuard
+interfaces, before the IP stack sees them. Both ends have one MAC address and use no ARP, so each takes every frame.
 
     nfvremote <-veth-> nfvremote-end <-rules-> nfvremote-0, nfvremote-1 <-WireGuard-> devices
 """

@@ -82,7 +82,9 @@ class RemotePart(Part):
         held = wireguard.read(name)
         kept = _keep_only(name, held, admitted)
         wireguard.listen(name, held, listener.private_key, listener.port)
-        wireguard.peers_add(name, {key: admitted[key] for key in admitted.keys() - {each.key for each in kept}})
+        wireguard.peers_add(
+            name, {key: admitted[key] for key in admitted.keys() - {each.key for each in kept}}
+        )
         return kept
 
     def _report(self, peers: list[wireguard.Peer]) -> None:
@@ -94,7 +96,9 @@ class RemotePart(Part):
             if peer.endpoint != last.endpoint or (is_due and peer.received_bytes != last.received_bytes):
                 self._reported[peer.key] = peer
                 counters = {"rx_bytes": peer.received_bytes, "tx_bytes": peer.sent_bytes}
-                rows.append({"at_s": round(time.time(), 3), "identity": peer.key, "origin": peer.endpoint, **counters})
+                rows.append(
+                    {"at_s": round(time.time(), 3), "identity": peer.key, "origin": peer.endpoint, **counters}
+                )
         for at in range(0, len(rows), ROWS_AT_ONCE):
             for columns in batches_of(rows[at : at + ROWS_AT_ONCE]):
                 self.sampler(BatchKind.REMOTE)(columns)

@@ -14,7 +14,14 @@ from rest_framework.response import Response
 from apps.wan.remote.portal.devices import Issued, device_add, device_renew, device_revoke
 from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevice
 from apps.wan.remote.portal.selectors import device_list, device_statuses
-from apps.wan.remote.portal.services import ACCESS_FIELDS, access_delete, access_save, group_delete, group_save, key_replace
+from apps.wan.remote.portal.services import (
+    ACCESS_FIELDS,
+    access_delete,
+    access_save,
+    group_delete,
+    group_save,
+    key_replace,
+)
 from apps.wan.routing.portal.api import GatewayRowViewSet
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.rest.permissions import AdminOnly
@@ -35,7 +42,9 @@ class RemoteAccessSerializer(StrictModelSerializer):
 class PeopleGroupSerializer(StrictModelSerializer):
     """People whom zone rules name together."""
 
-    members = serializers.SlugRelatedField(slug_field="username", queryset=User.objects.all(), many=True, required=False)
+    members = serializers.SlugRelatedField(
+        slug_field="username", queryset=User.objects.all(), many=True, required=False
+    )
 
     class Meta:
         model = PeopleGroup
@@ -88,7 +97,9 @@ class IssuedDeviceSerializer(RemoteDeviceSerializer):
 class RenewalSerializer(StrictSerializer):
     """The request for a device's file."""
 
-    public_key = serializers.CharField(default="", help_text="The device's own. Without it, the file has a new private key.")
+    public_key = serializers.CharField(
+        default="", help_text="The device's own. Without it, the file has a new private key."
+    )
 
 
 class NewDeviceSerializer(RenewalSerializer):
@@ -102,7 +113,9 @@ class NewDeviceSerializer(RenewalSerializer):
 class NewKeySerializer(StrictSerializer):
     """The request for a new key of the gateway."""
 
-    keeps_former = serializers.BooleanField(default=True, help_text="Devices keep working until they have new files.")
+    keeps_former = serializers.BooleanField(
+        default=True, help_text="Devices keep working until they have new files."
+    )
 
 
 class RemoteAccessViewSet(GatewayRowViewSet):
@@ -168,7 +181,9 @@ class RemoteDeviceViewSet(ReadViewSet):
         asked = NewDeviceSerializer(data=request.data)
         asked.is_valid(raise_exception=True)
         values = dict(asked.validated_data)
-        return _with_file(device_add(access=values.pop("gateway"), **values, actor=request.user), status.HTTP_201_CREATED)
+        return _with_file(
+            device_add(access=values.pop("gateway"), **values, actor=request.user), status.HTTP_201_CREATED
+        )
 
     @extend_schema(request=RenewalSerializer, responses=IssuedDeviceSerializer)
     @action(detail=True, methods=["post"])
@@ -176,7 +191,9 @@ class RemoteDeviceViewSet(ReadViewSet):
         """Return a new file. The former one stops working."""
         device, asked = self.get_object(), RenewalSerializer(data=request.data)
         asked.is_valid(raise_exception=True)
-        return _with_file(device_renew(device=device, **asked.validated_data, actor=request.user), status.HTTP_200_OK)
+        return _with_file(
+            device_renew(device=device, **asked.validated_data, actor=request.user), status.HTTP_200_OK
+        )
 
     def destroy(self, request: Request, pk: str) -> Response:
         """Revoke a device. An offline gateway admits it until it is back."""

@@ -47,11 +47,15 @@ class Access(GatewaySection):
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
         """Warn of what the files of existing devices lack, and of rules for a person who is no user."""
-        for each in (each for each in records if each.section == "wan.remote_access" and each.action == "update"):
+        for each in (
+            each for each in records if each.section == "wan.remote_access" and each.action == "update"
+        ):
             in_files = each.after.keys() & {"endpoint", "port", "is_full_tunnel"}
             if in_files and RemoteDevice.objects.filter(access=each.object_id).exists():
                 yield f"The devices at {each.key[0]} need new files to follow this change."
-        for each in (each for each in records if each.section == "wan.zone_policies" and "rules" in each.after):
+        for each in (
+            each for each in records if each.section == "wan.zone_policies" and "rules" in each.after
+        ):
             before, after = (_people(values.get("rules", ())) for values in (each.before, each.after))
             users = User.objects.annotate(own=Lower("username")).filter(own__in=after - before)
             for name in sorted(after - before - set(users.values_list("own", flat=True))):

@@ -60,10 +60,14 @@ def device_add(*, access: RemoteAccess, owner: User, name: str, public_key: str 
     if not _NAME.fullmatch(name):
         raise InvalidInputError("name", "must have 1 to 63 letters, digits, spaces and hyphens, like laptop")
     if User.objects.filter(username__iexact=owner.username).count() > 1:
-        raise InvalidInputError("owner", f"another user has the name {owner} in other case, so rules would mix them up")
+        raise InvalidInputError(
+            "owner", f"another user has the name {owner} in other case, so rules would mix them up"
+        )
     own = list(access.devices.filter(owner=owner).values_list("name", flat=True))
     if name in own:
-        raise InvalidInputError("name", f"{owner} has a device {name} here already; give that a new file instead")
+        raise InvalidInputError(
+            "name", f"{owner} has a device {name} here already; give that a new file instead"
+        )
     if len(own) >= MAX_PER_PERSON:
         raise InvalidInputError("name", f"a person can have at most {MAX_PER_PERSON} devices at a site")
     return _issue(RemoteDevice(access=access, owner=owner, name=name), public_key, actor)
@@ -90,15 +94,24 @@ def _locked(access: RemoteAccess) -> RemoteAccess:
 def _issue(device: RemoteDevice, public_key: str, actor: Actor) -> Issued:
     access, before = device.access, _audited(device) if device.pk else None
     if not can_unseal(access.key_sealed):
-        raise InvalidInputError("", "the key of this site cannot be decrypted; an administrator must replace it")
+        raise InvalidInputError(
+            "", "the key of this site cannot be decrypted; an administrator must replace it"
+        )
     private_key = "" if public_key else new_private_key()
     device.public_key = parse_key("public_key", public_key) if public_key else public_key_of(private_key)
     if access.devices.filter(public_key=device.public_key).exclude(pk=device.pk).exists():
         raise InvalidInputError("public_key", "another device has this key")
     if not (device.address and containing(device.address, access.network.prefixes)):
         device.address = _free_address(access)
-    device.key_number, device.issued_at, device.seen_at, device.counters = access.key_number, timezone.now(), None, {}
-    device.save(update_fields=before and ["public_key", "address", "key_number", "issued_at", "seen_at", "counters"])
+    device.key_number, device.issued_at, device.seen_at, device.counters = (
+        access.key_number,
+        timezone.now(),
+        None,
+        {},
+    )
+    device.save(
+        update_fields=before and ["public_key", "address", "key_number", "issued_at", "seen_at", "counters"]
+    )
     if not entitled_devices().filter(pk=device.pk).exists():
         raise InvalidInputError("owner", f"{device.owner} is inactive, or has no role at this site")
     _publish(device, "renew" if before else "add", before, _audited(device), actor)
@@ -112,7 +125,9 @@ def _free_address(access: RemoteAccess) -> str:
     start, taken = hosts.index(used[-1]) if used and used[-1] in hosts else 0, set(used)
     free = next((each for each in chain(hosts[start:], hosts[:start]) if each not in taken), "")
     if not free or len(used) >= MAX_DEVICES:
-        raise InvalidInputError("", f"this site has no room for another device: it has {len(used):,} in {own.network}")
+        raise InvalidInputError(
+            "", f"this site has no room for another device: it has {len(used):,} in {own.network}"
+        )
     return free
 
 
@@ -122,7 +137,9 @@ def _audited(device: RemoteDevice) -> dict[str, Any]:
 
 def _publish(device: RemoteDevice, verb: str, before: Any, after: Any, actor: Actor) -> None:
     gateway = device.access.gateway
-    audit_record(actor=actor, action=f"wan.remote_device_{verb}", subject=gateway.name, before=before, after=after)
+    audit_record(
+        actor=actor, action=f"wan.remote_device_{verb}", subject=gateway.name, before=before, after=after
+    )
     with_standbys_mark([gateway.pk])
 
 
@@ -133,7 +150,9 @@ def reports_ingest(batches: DeviceBatches) -> None:
     found = RemoteDevice.objects.select_related("access").filter(
         access__gateway__in={pk for pk, _ in rows}, public_key__in={row["identity"] for _, row in rows}
     )
-    devices = {(each.access.gateway_id, each.public_key): each for each in found.select_for_update(of=["self"])}
+    devices = {
+        (each.access.gateway_id, each.public_key): each for each in found.select_for_update(of=["self"])
+    }
     for pk, row in rows:
         device, at = devices.get((pk, row["identity"])), min(now, datetime.fromtimestamp(row["at_s"], UTC))
         if device is None or (device.seen_at and at < device.seen_at):

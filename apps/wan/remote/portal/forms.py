@@ -58,7 +58,10 @@ class AccessForm(SectionForm):
             return super().edits()
         network = {"gateway": self._gateway.name, "name": NETWORK_NAME, "interface": REMOTE_INTERFACE}
         network["address"] = with_prefix_length(self.cleaned_data["address"])
-        return [*super().edits(), Edit("wan.networks", None, {**network, "zone": ISOLATED, "has_dhcp": False})]
+        return [
+            *super().edits(),
+            Edit("wan.networks", None, {**network, "zone": ISOLATED, "has_dhcp": False}),
+        ]
 
     def deletion(self) -> list[Edit]:
         """Also delete the network."""
@@ -78,7 +81,9 @@ def _free_address() -> str:
     """Return one in a network for 4,000 devices that no site has. Few homes and hotels use this range."""
     networks = (ip_interface(prefix).network for _, prefix in site_networks())
     used = [each for each in networks if each.version == 4 and each.prefixlen > 8]
-    candidates = (ip_interface(f"10.{second}.{third}.1/20") for second in range(240, 250) for third in range(0, 256, 16))
+    candidates = (
+        ip_interface(f"10.{second}.{third}.1/20") for second in range(240, 250) for third in range(0, 256, 16)
+    )
     return str(next((each for each in candidates if not any(map(each.network.overlaps, used))), ""))
 
 
@@ -100,7 +105,12 @@ class OwnDeviceForm(PageForm):
 
     def save(self, user: User) -> Issued:
         """Add it. Raises ``InvalidInputError``."""
-        return device_add(access=self._sites[self.cleaned_data["site"]], owner=user, name=self.cleaned_data["name"], actor=user)
+        return device_add(
+            access=self._sites[self.cleaned_data["site"]],
+            owner=user,
+            name=self.cleaned_data["name"],
+            actor=user,
+        )
 
 
 class DeviceForm(PageForm):
@@ -110,7 +120,11 @@ class DeviceForm(PageForm):
     page_links = (("Add a user", "/config/objects/users/add/?role=member"),)
     steps = (
         Step("Device", ["owner", "name"]),
-        Step("Access", ["destination", "services"], "Without a zone rule, a device reaches nothing. This adds one."),
+        Step(
+            "Access",
+            ["destination", "services"],
+            "Without a zone rule, a device reaches nothing. This adds one.",
+        ),
     )
 
     def __init__(self, data: QueryDict | None, access: RemoteAccess) -> None:
@@ -133,7 +147,9 @@ class DeviceForm(PageForm):
                 widget=SuggestingInput({f"network:{each.name}": each.prefixes[0] for each in networks}),
                 help_text="A server's address, a prefix, or network:NAME. Empty: what the rules allow already.",
             ),
-            "services": forms.CharField(label="Services", max_length=200, required=False, help_text="E.g. tcp:443. Empty: all."),
+            "services": forms.CharField(
+                label="Services", max_length=200, required=False, help_text="E.g. tcp:443. Empty: all."
+            ),
         }
 
     def save(self, user: User) -> Issued:

@@ -27,7 +27,9 @@ def entitled_devices() -> QuerySet[RemoteDevice]:
     limits = SiteLimit.objects.filter(user=OuterRef("owner"))
     has_role = Q(owner__groups__name__in=list(Role))
     is_here = ~Exists(limits) | Exists(limits.filter(site=OuterRef("access__gateway__site")))
-    return RemoteDevice.objects.filter(Q(owner__is_superuser=True) | (has_role & is_here), owner__is_active=True).distinct()
+    return RemoteDevice.objects.filter(
+        Q(owner__is_superuser=True) | (has_role & is_here), owner__is_active=True
+    ).distinct()
 
 
 def self_service_sites(user: AnyUser) -> QuerySet[RemoteAccess]:
@@ -47,7 +49,9 @@ def device_statuses(devices: Iterable[RemoteDevice]) -> Iterator[tuple[RemoteDev
         yield device, _status(device, *sites[device.access_id], is_entitled=device.pk in ids)
 
 
-def _status(device: RemoteDevice, access: RemoteAccess, unconfirmed: Status | None, *, is_entitled: bool) -> Status:
+def _status(
+    device: RemoteDevice, access: RemoteAccess, unconfirmed: Status | None, *, is_entitled: bool
+) -> Status:
     now = timezone.now()
     if device.expires_at <= now:
         return Status("idle", "expired", "It needs a new file.")

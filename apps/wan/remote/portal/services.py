@@ -43,11 +43,15 @@ def access_save(*, access: RemoteAccess, fields: Mapping[str, Any], actor: Actor
         gateway = access.gateway
         gateway_check(gateway)
         if not gateway.lan_networks.filter(interface=REMOTE_INTERFACE).exists():
-            limit = f"first give {gateway} an isolated network without DHCP on the interface {REMOTE_INTERFACE}"
+            limit = (
+                f"first give {gateway} an isolated network without DHCP on the interface {REMOTE_INTERFACE}"
+            )
             raise InvalidInputError("gateway", limit)
         access.endpoint = parse_public_host("endpoint", access.endpoint.strip())
         if any(port in _TAKEN_PORTS or port in TUNNEL_PORTS for port in (access.port, access.port + 1)):
-            raise InvalidInputError("port", "the gateway needs this port or the next one itself; select another")
+            raise InvalidInputError(
+                "port", "the gateway needs this port or the next one itself; select another"
+            )
         access.key_sealed = access.key_sealed or seal(new_private_key())
         fields_clean(access)
         after = _fields(access)
@@ -95,7 +99,9 @@ def user_follow(user: User) -> None:
 
 
 def _group_fields(group: PeopleGroup) -> dict[str, Any]:
-    members = sorted(User.objects.filter(pk__in=group.members.values("pk")).values_list("username", flat=True))
+    members = sorted(
+        User.objects.filter(pk__in=group.members.values("pk")).values_list("username", flat=True)
+    )
     return {"name": group.name, "members": members, "sso_group": group.sso_group}
 
 

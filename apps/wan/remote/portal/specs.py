@@ -31,9 +31,13 @@ class RemoteSpecs:
         devices = [each for each in rows if containing(each.address, networks)]
         for each in devices:
             each.access = access
-        named = {end for rule in spec.lan.rules for end in (rule.source, rule.destination) if end.kind in PEOPLE}
+        named = {
+            end for rule in spec.lan.rules for end in (rule.source, rule.destination) if end.kind in PEOPLE
+        }
         lan = replace(spec.lan, people=dict(_people(sorted(named), devices)) or None)
-        return replace(spec, listeners=tuple(_listeners(access, devices, round(device.clock_offset_s))), lan=lan)
+        return replace(
+            spec, listeners=tuple(_listeners(access, devices, round(device.clock_offset_s))), lan=lan
+        )
 
 
 def _listeners(access: RemoteAccess, devices: Sequence[RemoteDevice], offset_s: int) -> Iterator[Listener]:
@@ -48,18 +52,26 @@ def _listeners(access: RemoteAccess, devices: Sequence[RemoteDevice], offset_s: 
             yield Listener(number % 2, access.port_of(number), unseal(sealed), peers)
 
 
-def _people(named: Sequence[Endpoint], devices: Sequence[RemoteDevice]) -> Iterator[tuple[str, tuple[str, ...]]]:
+def _people(
+    named: Sequence[Endpoint], devices: Sequence[RemoteDevice]
+) -> Iterator[tuple[str, tuple[str, ...]]]:
     owners = {each.owner_id: each.owner.get_username().lower() for each in devices}
     members = _members([each.value for each in named if each.kind == "group"], owners.keys())
     for endpoint in named:
-        own = members[endpoint.value] if endpoint.kind == "group" else {pk for pk in owners if owners[pk] == endpoint.value}
+        own = (
+            members[endpoint.value]
+            if endpoint.kind == "group"
+            else {pk for pk in owners if owners[pk] == endpoint.value}
+        )
         yield str(endpoint), _prefixes(each.address for each in devices if each.owner_id in own)
 
 
 def _members(names: Collection[str], user_ids: Collection[int]) -> defaultdict[str, set[int]]:
     """Return the members of some groups. Of those by single sign-on, only these users."""
     found = defaultdict[str, set[int]](set)
-    rows = list(PeopleGroup.objects.filter(name__in=names).order_by().values_list("name", "members", "sso_group"))
+    rows = list(
+        PeopleGroup.objects.filter(name__in=names).order_by().values_list("name", "members", "sso_group")
+    )
     for name, pk, _ in rows:
         found[name].add(pk)
     if by_claim := {name: claim for name, _, claim in rows if claim}:

@@ -22,7 +22,12 @@ from apps.wan.remote.portal.config import MANUAL
 from apps.wan.remote.portal.devices import Issued, device_renew, device_revoke
 from apps.wan.remote.portal.forms import AccessForm, DeviceForm, KeyForm, OwnDeviceForm
 from apps.wan.remote.portal.models import RemoteAccess, RemoteDevice
-from apps.wan.remote.portal.selectors import device_list, device_statuses, revocation_notice, self_service_sites
+from apps.wan.remote.portal.selectors import (
+    device_list,
+    device_statuses,
+    revocation_notice,
+    self_service_sites,
+)
 from apps.wan.remote.portal.services import key_replace
 from apps.wan.shared.portal.gateway_panels import editable_gateway, numbered_gateways
 from apps.wan.zones.engine.rules import rules_of
@@ -30,7 +35,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import Cell, SiteBlock
 from nfvportal.portal.accounts.access import Role, has_role, role_required
 from nfvportal.portal.accounts.drafts import page_form
-from nfvportal.portal.config.changes.views import object_page
+from nfvportal.portal.config.changes.pages import object_page
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.overview.site_blocks import table_block
 from nfvportal.portal.overview.site_tabs import tab_url
@@ -48,10 +53,17 @@ Row = tuple[RemoteDevice, Status]
 
 def _columns(first: Column) -> list[Column]:
     def seen(row: Row) -> Cell:
-        return Cell("", at_s=row[0].seen_at.timestamp(), detail=row[0].origin) if row[0].seen_at else Cell("never")
+        return (
+            Cell("", at_s=row[0].seen_at.timestamp(), detail=row[0].origin)
+            if row[0].seen_at
+            else Cell("never")
+        )
 
     return [
-        Column("Device", cell=lambda row: Cell(row[0].name, f"/wan/vpn-devices/{row[0].pk}/", detail=row[0].address)),
+        Column(
+            "Device",
+            cell=lambda row: Cell(row[0].name, f"/wan/vpn-devices/{row[0].pk}/", detail=row[0].address),
+        ),
         first,
         Column("State", cell=lambda row: Cell(row[1].label, state=row[1].state, detail=row[1].message)),
         Column("Last seen, and from where", cell=seen),
@@ -76,7 +88,9 @@ def blocks(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
         gateway, name, title = own["gateway"], f"remote-access{own['suffix']}", f"Remote access{own['of']}"
         base, access = f"/wan/gateways/{gateway.name}/remote-access/", getattr(gateway, "remote_access", None)
         if access is None:
-            table = Table(f"{name}-rows", title, SITE_COLUMNS, [], "Off. No laptop or phone can connect to this site.")
+            table = Table(
+                f"{name}-rows", title, SITE_COLUMNS, [], "Off. No laptop or phone can connect to this site."
+            )
             yield table_block(name, title, table, actions=[Cell("Set up remote access", base)] * is_admin)
             continue
         rows = _by_activity(device_statuses(device_list().filter(access=access)))
@@ -85,12 +99,19 @@ def blocks(request: HttpRequest, site: Site) -> Iterator[SiteBlock]:
             f"WireGuard at {access.endpoint}, UDP port {access.port_of(access.key_number)}. "
             f"{connected:,} of {len(rows):,} device{pluralize(rows)} connected."
         )
-        actions = [Cell("Add a device", f"{base}devices/add/"), Cell("Groups", "/config/objects/wan.people_groups/")]
+        actions = [
+            Cell("Add a device", f"{base}devices/add/"),
+            Cell("Groups", "/config/objects/wan.people_groups/"),
+        ]
         actions += [Cell("Edit remote access", base), Cell("Replace key", f"{base}key/")]
         actions += [Cell("Show all", f"{base}devices/")] * (len(rows) > MAX_SHOWN)
         empty = "No devices yet." if is_admin else "Only administrators see the devices."
-        table = Table(f"{name}-rows", title, SITE_COLUMNS, rows[:MAX_SHOWN] * is_admin, empty, lambda row: row[0].pk)
-        yield table_block(name, title, table, note=note, warnings=list(_warnings(access)), actions=actions * is_admin)
+        table = Table(
+            f"{name}-rows", title, SITE_COLUMNS, rows[:MAX_SHOWN] * is_admin, empty, lambda row: row[0].pk
+        )
+        yield table_block(
+            name, title, table, note=note, warnings=list(_warnings(access)), actions=actions * is_admin
+        )
 
 
 def _by_activity(rows: Iterator[Row]) -> list[Row]:
@@ -105,10 +126,12 @@ def _warnings(access: RemoteAccess) -> Iterator[str]:
     policy = status.settings.zone_policy
     allowing = [rule for rule in rules_of(policy.rules if policy else ()) if rule.action == "allow"]
     if access.is_full_tunnel and not any(rule.destination.kind in ("internet", "any") for rule in allowing):
-        yield f"With a full tunnel, devices reach the Internet only by a rule: allow network:{access.network} to internet"
-    if access.former_key_sealed and (count := access.devices.filter(key_number=access.key_number - 1).count()):
+        yield f"A full tunnel reaches the Internet only by a rule: allow network:{access.network} to internet"
+    if access.former_key_sealed and (
+        count := access.devices.filter(key_number=access.key_number - 1).count()
+    ):
         port = access.port_of(access.key_number - 1)
-        yield f"The former key still listens on UDP port {port}, for {count:,} device{pluralize(count)} without a new file."
+        yield f"The former key listens on UDP port {port}, for {count:,} device{pluralize(count)} without a new file."
 
 
 def _access(name: str) -> RemoteAccess:
@@ -128,8 +151,12 @@ def key_page(request: HttpRequest, name: str) -> HttpResponse:
     """Replace a gateway's key."""
     access, form = _access(name), page_form(request, KeyForm)
     form.heading, form.back = f"Replace the remote-access key of {access.gateway.site}", _tab(access)
-    if count := access.devices.filter(key_number=access.key_number - 1).count() * bool(access.former_key_sealed):
-        form.notices = [f"{count:,} device{pluralize(count)} with the key before the present one will stop working."]
+    if count := access.devices.filter(key_number=access.key_number - 1).count() * bool(
+        access.former_key_sealed
+    ):
+        form.notices = [
+            f"{count:,} device{pluralize(count)} with the key before the present one will stop working."
+        ]
     if request.method == "POST" and form.is_valid():
         key_replace(access=access, actor=request.user, **form.cleaned_data)
         messages.success(request, "The key is replaced. Each device needs a new file.")
@@ -142,9 +169,15 @@ def site_devices(request: HttpRequest, name: str) -> HttpResponse:
     """List all devices of a gateway."""
     access = _access(name)
     rows = _by_activity(device_statuses(device_list().filter(access=access)))
-    listing = listing_of(request, rows, SITE_COLUMNS, find_in=[lambda row: str(row[0]), lambda row: row[0].address])
+    listing = listing_of(
+        request, rows, SITE_COLUMNS, find_in=[lambda row: str(row[0]), lambda row: row[0].address]
+    )
     table = Table("devices", "VPN devices", SITE_COLUMNS, listing, "No devices.")
-    return render(request, "wan/vpn/list.html", {"access": access, "listing": listing, "table": table, "back": _tab(access)})
+    return render(
+        request,
+        "wan/vpn/list.html",
+        {"access": access, "listing": listing, "table": table, "back": _tab(access)},
+    )
 
 
 @role_required(Role.ADMIN)
@@ -154,7 +187,9 @@ def device_add_page(request: HttpRequest, name: str) -> HttpResponse:
     access = _access(name)
     form = page_form(request, partial(DeviceForm, access=access))
     form.back = _tab(access)
-    return _issued_page(request, form, form.save, form.back) or render(request, "parts/form_page.html", {"form": form})
+    return _issued_page(request, form, form.save, form.back) or render(
+        request, "parts/form_page.html", {"form": form}
+    )
 
 
 @role_required(Role.MEMBER, by_site=True)
@@ -175,13 +210,17 @@ def own_devices(request: HttpRequest) -> HttpResponse:
 def device_page(request: HttpRequest, pk: int) -> HttpResponse:
     """Show a device to its owner or an administrator, who may give it a new file or revoke it."""
     is_admin = has_role(request.user, Role.ADMIN)
-    device = get_object_or_404(device_list() if is_admin else device_list().filter(owner=request.user.pk), pk=pk)
+    device = get_object_or_404(
+        device_list() if is_admin else device_list().filter(owner=request.user.pk), pk=pk
+    )
     back, notice = _tab(device.access) if is_admin else OWN_PAGE, revocation_notice(device.access)
     can_renew = is_admin or self_service_sites(request.user).filter(pk=device.access_id).exists()
     form = page_form(request, PageForm)
     if "revoke" in request.POST:
         device_revoke(device=device, actor=request.user)
-        messages.add_message(request, messages.WARNING if notice else messages.SUCCESS, f"{device} is revoked. {notice}")
+        messages.add_message(
+            request, messages.WARNING if notice else messages.SUCCESS, f"{device} is revoked. {notice}"
+        )
         return redirect(back)
     if request.method == "POST" and not can_renew:
         raise PermissionDenied("only an administrator issues files at this site")
@@ -192,7 +231,9 @@ def device_page(request: HttpRequest, pk: int) -> HttpResponse:
     return render(request, "wan/vpn/device.html", {**shown, "form": form, "back": back})
 
 
-def _issued_page(request: HttpRequest, form: PageForm, issue: Callable[[User], Issued], back: str) -> HttpResponse | None:
+def _issued_page(
+    request: HttpRequest, form: PageForm, issue: Callable[[User], Issued], back: str
+) -> HttpResponse | None:
     """Return the only page that ever shows a device's file, if a valid form asks for one."""
     if request.method != "POST" or not form.is_valid():
         return None
@@ -217,7 +258,11 @@ def _issued_page(request: HttpRequest, form: PageForm, issue: Callable[[User], I
 
 
 def _delays(access: RemoteAccess) -> Sequence[str]:
-    return [] if LanStatus(access.gateway).is_online else [f"{access.gateway} is offline. This file works once it is back."]
+    return (
+        []
+        if LanStatus(access.gateway).is_online
+        else [f"{access.gateway} is offline. This file works once it is back."]
+    )
 
 
 def _code(file: str) -> str:

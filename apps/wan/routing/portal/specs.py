@@ -1,7 +1,5 @@
 """What routing between sites adds to the specs of gateways."""
 
-from apps.wan.formats.remote_spec import REMOTE_INTERFACE
-
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import replace
@@ -9,6 +7,7 @@ from ipaddress import ip_address
 
 from apps.wan.formats.gateway_spec import BgpSpec, Neighbour
 from apps.wan.formats.pair_spec import MAX_LISTED, GatewayLink, PairSpec
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.pairs.portal.models import SitePair, WanLink
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting

@@ -1,7 +1,5 @@
 """Rows of inputs for the settings that REST and files write as short texts, such as ``voice=150ms``."""
 
-from apps.wan.remote.portal.models import PeopleGroup, RemoteDevice
-
 import re
 from collections.abc import Sequence
 from typing import Final
@@ -13,6 +11,7 @@ from apps.wan.internet.portal.models import WanSettings
 from apps.wan.lan.engine.dhcp_options import OPTION_NAMES
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.qos.engine.traffic_classes import CLASSES, SWITCHES
+from apps.wan.remote.portal.models import PeopleGroup, RemoteDevice
 from apps.wan.zones.engine.rules import ZONES, parse_rule
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.changes.fields import MAX_CHOICES, cells_of
@@ -43,7 +42,9 @@ def zone_rules() -> RowsField:
         "site": Site.objects.values_list("name", flat=True)[:MAX_CHOICES],
         "list": list_names(Kind.ADDRESSES),
         "group": PeopleGroup.objects.values_list("name", flat=True)[:MAX_CHOICES],
-        "person": RemoteDevice.objects.order_by("owner__username").values_list("owner__username", flat=True).distinct()[:MAX_CHOICES],
+        "person": RemoteDevice.objects.order_by("owner__username")
+        .values_list("owner__username", flat=True)
+        .distinct()[:MAX_CHOICES],
     }
     ends = ["any", "internet", "sites", *(f"{kind}:{name}" for kind, each in names.items() for name in each)]
     return RowsField(

@@ -5,8 +5,6 @@ network is recognised by its interface, which a host cannot forge. A proxied con
 hooks instead of the forward hook, and has no interface on the side of the other site. ``verdicts.py`` mirrors them.
 """
 
-from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
@@ -18,6 +16,7 @@ from apps.wan.formats.dns_views import running_views
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
 from apps.wan.formats.lan_spec import NO_LAN, PROTOCOLS, LanSpec, is_mac
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
 from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.lan.engine.dhcp_options import DNS_SERVER, option_values
 from apps.wan.lan.engine.name_access import covers_dns
@@ -214,7 +213,9 @@ class _Table:
         yield named_set("probe_ports", "inet_service", [str(pair.probe_port) for pair in pairs])
         ports = [*(link.tunnel.port for link in links if link.tunnel), *self._site.remote_ports]
         yield named_set("tunnel_ports", "inet_service", list(map(str, ports)))
-        yield from (prefix_set(self._people[name], version, each) for name, each in (lan.people or {}).items())
+        yield from (
+            prefix_set(self._people[name], version, each) for name, each in (lan.people or {}).items()
+        )
         yield prefix_set("neighbours", version, self._site.neighbours)
         yield from (prefix_set(self._sites[name], version, each) for name, each in (lan.sites or {}).items())
         for each in self._lists.values():

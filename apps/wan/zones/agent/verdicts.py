@@ -1,8 +1,5 @@
 """What the rules of ``rules.py`` decide for a connection, without installing them."""
 
-from apps.wan.formats.remote_spec import REMOTE_INTERFACE
-from apps.wan.zones.engine.rules import PEOPLE
-
 from collections.abc import Iterable
 from functools import cache
 from ipaddress import ip_network
@@ -11,11 +8,12 @@ from typing import Final, NamedTuple
 from apps.wan.formats.dns_views import filters_of, view_of
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
 from apps.wan.formats.lan_spec import PROTOCOLS, Forward
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.shared.engine.addresses import of_version, version_of
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.zones.agent.dns_rules import DOT_PORT
 from apps.wan.zones.agent.rules import Site
-from apps.wan.zones.engine.rules import INTERNET_ONLY, ISOLATED, TRUSTED, Endpoint, ZoneRule
+from apps.wan.zones.engine.rules import INTERNET_ONLY, ISOLATED, PEOPLE, TRUSTED, Endpoint, ZoneRule
 from nfvportal.common.inputs.services import Service
 from nfvportal.datapath.linux.dns import DNS_PORT
 

@@ -37,7 +37,10 @@ _EXAMPLE: Final = "allow site:hq to network:cameras tcp:554"
 
 
 class Endpoint(NamedTuple):
-    """One side of a rule. ``kind``: one of ``_WORDS`` or ``PEOPLE``, ``zone``, ``network``, ``site``, ``list`` or ``prefix``."""
+    """One side of a rule.
+
+    ``kind`` is one of ``_WORDS`` or ``PEOPLE``, ``zone``, ``network``, ``site``, ``list`` or ``prefix``.
+    """
 
     kind: str
     value: str = ""

@@ -1,7 +1,5 @@
 """REST of events, queries and actions. The declarations, not these views, decide who may call what."""
 
-from nfvportal.portal.accounts.access import Role, has_role
-
 from typing import Any, ClassVar
 
 from django.contrib.auth.models import User
@@ -17,7 +15,7 @@ from rest_framework.views import APIView
 
 from nfvportal.common.checks import object_of
 from nfvportal.plugins.registry import registry
-from nfvportal.portal.accounts.access import role_of, within_sites
+from nfvportal.portal.accounts.access import Role, has_role, within_sites
 from nfvportal.portal.accounts.models import ApiToken
 from nfvportal.portal.events.cursor import events_after
 from nfvportal.portal.events.models import Event
