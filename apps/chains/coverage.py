@@ -61,3 +61,9 @@ def coverage_of(point: AttachmentPoint) -> Coverage:
     ]
     interfaces = list(dict.fromkeys([point.lan_interface, *point.other_interfaces, *chosen]))
     return Coverage(interfaces, {name: each for name, each in networks.items() if each not in interfaces})
+
+
+def inspected_ports(device: Device) -> list[str]:
+    """Return the interfaces that a device's attachment point covers."""
+    point = AttachmentPoint.objects.filter(device=device).first()
+    return [*coverage_of(point).interfaces, *(each.port for each in _bridged_ports(point))] if point else []

@@ -169,6 +169,7 @@ MANIFEST = AppManifest(
         ),
         "chains.offload": KernelNeed("Flow offload", ["tc_bpf"]),
     },
+    inspected_ports="apps.chains.coverage:inspected_ports",
     port_uses="apps.chains.coverage:port_uses",
     hidden_sources="apps.chains.selectors.hidden_sources:hidden_sources",
     site_networks="apps.chains.selectors.ownership:site_networks",

@@ -4,6 +4,7 @@ from django.urls import path
 from rest_framework.routers import SimpleRouter
 
 from apps.wan.diagnostics.portal.api import GatewayTroubleshootView, TroubleshootView
+from apps.wan.direct.portal.api import DirectTunnelViewSet
 from apps.wan.dynamic_dns.portal.api import DynamicDnsViewSet
 from apps.wan.history.portal import api as history
 from apps.wan.internet.portal.api import WanSettingsViewSet
@@ -24,6 +25,7 @@ router.register("map-epochs", views.MapEpochViewSet, basename="map-epoch")
 router.register("failovers", views.FailoverViewSet, basename="failover")
 router.register("standbys", views.StandbyViewSet, basename="standby")
 router.register("gateway-routing", routing.GatewayRoutingViewSet, basename="gateway-routing")
+router.register("direct-tunnels", DirectTunnelViewSet, basename="direct-tunnel")
 router.register("bgp-neighbours", routing.BgpNeighbourViewSet, basename="bgp-neighbour")
 router.register("networks", lan.LanNetworkViewSet, basename="lan-network")
 router.register("dhcp-reservations", lan.DhcpReservationViewSet, basename="dhcp-reservation")

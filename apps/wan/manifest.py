@@ -4,6 +4,7 @@ from apps.wan.declarations.links import ACTIONS, EVENTS, GATEWAY_SAMPLES, KERNEL
 from apps.wan.declarations.reservations import RESERVATION_ACTIONS, RESERVATION_QUERIES
 from apps.wan.declarations.site_page import SITE_PARTS
 from apps.wan.declarations.user_tasks import TASKS
+from apps.wan.formats.direct_spec import IDLE_RANGE_S, IDLE_S
 from apps.wan.formats.settings import (
     MAX_HISTORY_DAYS,
     STANDBY_AGENT_TIMEOUT_S,
@@ -44,6 +45,7 @@ FEATURES = {
     "standby": ["agent"],
     "remote": ["agent"],
     "dynamic_dns": ["agent"],
+    "direct": ["engine", "agent"],
     "pairs": ["engine", "agent", "settings"],
     "diagnostics": ["engine", "agent"],
     "history": ["engine", "agent"],
@@ -429,6 +431,13 @@ MANIFEST = AppManifest(
             "wan.reconcile_routes", 60, "control", "check BGP prefixes against the networks of all sites"
         ),
         Periodic(
+            "wan.review_direct",
+            2,
+            "control",
+            "bring direct tunnels between branches in line with changes",
+            when="apps.wan.tasks:review_direct_work",
+        ),
+        Periodic(
             "wan.delete_released",
             10,
             "control",
@@ -489,7 +498,12 @@ MANIFEST = AppManifest(
     },
     config_groups={
         "LAN, DHCP and DNS": ["wan.networks", "wan.dhcp_reservations", "wan.lan_settings"],
-        "Firewall and security": ["wan.port_forwards", "wan.zone_policies"],
+        "Firewall and security": [
+            "wan.port_forwards",
+            "wan.zone_policies",
+            "wan.remote_access",
+            "wan.people_groups",
+        ],
         "WAN and routing": [
             "wan.uplinks",
             "wan.wan_settings",
@@ -497,6 +511,7 @@ MANIFEST = AppManifest(
             "wan.standby_gateways",
             "wan.gateway_routing",
             "wan.bgp_neighbours",
+            "wan.dynamic_dns",
         ],
     },
     config_sections={
@@ -523,6 +538,7 @@ MANIFEST = AppManifest(
     config_exempt={
         "wan.Drill": "a failover test runs once",
         "wan.ToolRun": "a tool runs once",
+        "wan.RemoteDevice": "a credential: no file or revert may bring a revoked one back",
         "wan.Reservation": "the app or script that made a reservation manages it",
     },
     bounded_tables={
@@ -542,6 +558,10 @@ MANIFEST = AppManifest(
                 "wan.PortForward",
                 "wan.ZonePolicy",
                 "wan.LanSettings",
+                "wan.RemoteAccess",
+                "wan.RemoteDevice",
+                "wan.PeopleGroup",
+                "wan.DynamicDns",
             ],
             "users create and delete the rows",
         ),
@@ -561,6 +581,7 @@ MANIFEST = AppManifest(
             ],
             "one row per object, deleted with it",
         ),
+        "wan.Shortcut": "at most 32 per branch, deleted when idle",
     },
     # Raw samples: kept for days only, and larger than all other tables together.
     # Captures must not outlive their day in a backup.
@@ -579,6 +600,12 @@ MANIFEST = AppManifest(
             "7",
             f"days for which hosts, their usage and the firewall log are kept, from 1 to {MAX_HISTORY_DAYS}",
             check="apps.wan.formats.settings:check_history_days",
+        ),
+        "DIRECT_IDLE_S": Setting(
+            str(IDLE_S),
+            "seconds without traffic after which a direct tunnel between branches is removed, "
+            f"from {IDLE_RANGE_S[0]} to {IDLE_RANGE_S[1]}",
+            check="apps.wan.formats.direct_spec:check_idle_time",
         ),
         "STANDBY_HOLD_DOWN_S": _standby_time(
             STANDBY_HOLD_DOWN_S,

@@ -2,6 +2,7 @@
 
 import apps.wan.bonding.portal.models
 import apps.wan.diagnostics.portal.models
+import apps.wan.direct.portal.models
 import apps.wan.dynamic_dns.portal.models
 import apps.wan.history.portal.models
 import apps.wan.internet.portal.models

@@ -9,6 +9,7 @@ from django.db.models import Expression, Prefetch, Q
 from django.utils import timezone
 
 from apps.wan.diagnostics.portal import tool_services as tools
+from apps.wan.direct.portal import services as direct
 from apps.wan.gateway.portal import reactions, repairs
 from apps.wan.history.portal import leases, telemetry
 from apps.wan.history.portal.minutes import hours_drop, hours_roll_up, minutes_pack, minutes_roll_up
@@ -74,6 +75,17 @@ def reconcile_state(event_id: int) -> None:
 def reconcile_routes() -> None:
     """Check learned prefixes again, because inventory addresses may have changed."""
     site_routes.site_routes_refresh()
+
+
+@shared_task(name="wan.review_direct")
+def review_direct() -> None:
+    """Bring direct tunnels in line with the configuration and the links."""
+    direct.outdated_review()
+
+
+def review_direct_work(_now: Expression) -> Work:
+    """Those whose gateways have changed."""
+    return [direct.outdated()]
 
 
 @shared_task(name="wan.delete_released")

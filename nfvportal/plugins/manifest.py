@@ -544,6 +544,7 @@ class AppManifest:
     link_changed: str = ""
     user_changed: str = ""
     personal_pages: Sequence[NavItem] = ()
+    inspected_ports: str = ""
     list_uses: str = ""
     name_filters: str = ""
     resolver_addresses: str = ""

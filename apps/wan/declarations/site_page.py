@@ -18,6 +18,7 @@ SITE_PARTS: Final = (
     _part("WAN", "internet.portal.views:internet", 207),
     _part("WAN", "dynamic_dns.portal.views:panels", 208),
     _part("WAN", "gateway.portal.wan_tab:connections", 210),
+    _part("WAN", "direct.portal.views:panels", 213),
     _part("WAN", "pairs.portal.pair_choice:choice", 220),
     _part("WAN", "gateway.portal.wan_tab:pair_details", 230),
     _part("LAN", "lan.portal.views:networks", 310),

@@ -12,6 +12,7 @@ from ipaddress import ip_address
 from typing import Annotated, Any, Final
 
 from apps.wan.diagnostics.engine.diagnosis import parse_host
+from apps.wan.formats.direct_spec import NO_DIRECT, DirectSpec
 from apps.wan.formats.firewall_spec import DEFAULT_FIREWALL, FirewallSpec
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import (
@@ -184,6 +185,12 @@ class GatewaySettings(InternetOptions, UplinkOptions):
     targets: Annotated[tuple[str, ...], parse_targets, OMIT] = ()
     listeners: Annotated[tuple[Listener, ...], items(record(Listener), 0, 2), OMIT] = ()
     dynamic_name: Annotated[DynamicName | None, record(DynamicName), OMIT] = None
+    direct: Annotated[DirectSpec, record(DirectSpec), OMIT] = NO_DIRECT
+
+    @property
+    def open_ports(self) -> list[int]:
+        """The UDP ports of remote access and direct tunnels."""
+        return [*(each.port for each in self.listeners), *self.direct.ports]
 
 
 @dataclass(frozen=True, slots=True)

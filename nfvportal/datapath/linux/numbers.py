@@ -67,6 +67,8 @@ INTERNET_MARKS: Final = _marked_tables("Internet access", 0x4E430002, (1 << 16) 
 SEGMENT_MARK: Final = _one("Attachment points: segments of offloaded UDP", "mark", 0x4E440000)
 PROXY_MARK: Final = _marked_tables("TCP proxy", 0x4E440001, 1)[0]
 VRRP_MARK: Final = _one("Standby: advertisements from the tunnel", "mark", 0x4E440002)
+DIRECT_MARK: Final = _marked_tables("Direct tunnels: their encrypted packets", 0x4E440010, 1)[0]
+DIRECT_TABLE: Final = _one("Direct tunnels", "table", 0x4E440011)
 DIVERSION_MARKS: Final = _block(
     "Attachment points: inbound packets, until they are diverted", "mark", 0x4E440100, 256
 )
@@ -91,6 +93,7 @@ TUNNEL_RULE: Final = _one("Tunnels", "rule priority", 9_000)
 INTERNET_RULE: Final = _one("Internet access", "rule priority", 9_200)
 LAN_RULE: Final = _one("LAN routes during an address overlap", "rule priority", 9_300)
 RESERVATION_RULE: Final = _one("Reservations", "rule priority", 9_400)
+DIRECT_RULE: Final = _one("Direct tunnels", "rule priority", 9_450)
 DETOUR_RULE: Final = _one("QoS steering and disjoint paths", "rule priority", 9_500)
 CARRIER_RULE: Final = _one("Spread flows and short transfers", "rule priority", 9_510)
 # The first ones are for IPv6, whose prefixes are longer.
@@ -105,6 +108,7 @@ FILTER_HANDLES: Final = _block("Attachment points: tc filters", "filter handle",
 SUBFLOW_LOG_GROUP: Final = _one("Subflow reports", "log group", 20_038)
 PROXY_LOG_GROUP: Final = _one("TCP proxy: delayed handshakes", "log group", 20_039)
 RESOLVER_LOG_GROUP: Final = _one("Resolver: blocked names", "log group", 20_040)
+DIRECT_LOG_GROUP: Final = _one("Direct tunnels", "log group", 20_041)
 DELETION_GROUP: Final = _one(
     "Chain servers: interfaces while they are deleted", "interface group", 0x6E667664
 )
@@ -146,6 +150,7 @@ GUARD_ZONES_INPUT: Final = _hook("Guard: zones", "input", -11)
 BLOCK_INPUT: Final = _hook("Block rules", "input", -10)
 PROXY_BEFORE_INPUT: Final = _hook("TCP proxy: before an input firewall", "input", -9)
 FIREWALL_INPUT: Final = _hook("Firewall", "input", 5)
+DIRECT_INPUT: Final = _hook("Direct tunnels: the public endpoint", "input", 8)
 PROXY_INPUT: Final = _hook("TCP proxy: detect an input firewall", "input", 1_000)
 USAGE_INPUT: Final = _hook("Usage: proxied uploads", "input", 1_001)
 
@@ -158,6 +163,7 @@ GUARD_RESERVATIONS: Final = _hook("Guard: reservations that require encryption",
 SITE_GUARD: Final = _hook("Tunnels: keep site traffic off the uplinks", "forward", 4)
 FIREWALL_FORWARD: Final = _hook("Firewall", "forward", 5)
 INTERNET_FORWARD: Final = _hook("Internet access: what may leave by a provider", "forward", 6)
+DIRECT_FORWARD: Final = _hook("Direct tunnels: notice traffic between branches", "forward", 8)
 DUPLICATION: Final = _hook("Packet duplication", "forward", 100)
 SUBFLOW_LOG: Final = _hook("Subflow reports", "forward", 110)
 USAGE_FORWARD: Final = _hook("Usage", "forward", 120)

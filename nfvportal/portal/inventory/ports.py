@@ -26,3 +26,9 @@ def ports_check(field: str, device: Device, wanted: Iterable[PortUse], *, app: s
     """Raise ``InvalidInputError`` for a field if there is a ``port_conflict``."""
     if use := port_conflict(device, wanted, app=app):
         raise InvalidInputError(field, f"{use.port} on {device.name} {use.purpose}")
+
+
+def inspected_ports(device: Device) -> set[str]:
+    """Return the interfaces of a device whose traffic an app inspects."""
+    functions = (each.inspected_ports for each in (*registry().manifests, *registry().dormant))
+    return {name for function in filter(None, functions) for name in resolve_name(function)(device)}

@@ -68,6 +68,11 @@ def _steering(known: Explanation, facts: Facts) -> Iterator[Step]:
         yield Step("steering", "internet", mode, _MODES[mode], position=at - 0.25)
     if trace.verdict != "forwarded":
         return
+    if branch := _name(facts, "direct_peer"):
+        message = f"Crosses the direct tunnel to {branch}, and does not pass the headquarters."
+        url = tab_url(known.device.site_id, "wan", "direct-tunnels")
+        yield Step("steering", "link", branch, message, url=url, position=at)
+        return
     if "link" not in facts:
         if uplink := _name(facts, "uplink"):
             url = tab_url(known.device.site_id, "wan", "uplinks")

@@ -83,7 +83,7 @@ class _Table:
         served = [pair for pair in self._pairs if pair.side == "b"]
         tunnels = [link.tunnel for pair in self._pairs for link in pair.links if link.tunnel]
         listening = [str(tunnel.port) for tunnel in tunnels if tunnel.source or not tunnel.endpoint]
-        listening += [str(each.port) for each in self._settings.listeners]
+        listening += map(str, self._settings.open_ports)
         networks = [prefix for network in self._settings.lan.networks for prefix in network.prefixes]
         yield interface_set("uplinks", perimeter.uplinks)
         yield interface_set("closed", perimeter.tunnel_uplinks if self._closes_ports else ())

@@ -17,6 +17,7 @@ from apps.wan.bonding.agent.spreading.part import SpreadingPart
 from apps.wan.bonding.agent.subflows.part import SubflowsPart
 from apps.wan.diagnostics.agent.checks.part import DiagnosticsPart
 from apps.wan.diagnostics.agent.tools.runner import Tools
+from apps.wan.direct.agent.part import DirectPart
 from apps.wan.dynamic_dns.agent.part import DynamicDnsPart
 from apps.wan.firewall.agent.part import FirewallPart
 from apps.wan.formats.gateway_spec import SITE, GatewaySettings, parse_gateway_spec, parse_settings
@@ -94,6 +95,7 @@ class Gateway:
             self._routes,
             InternetPart(context, state),
             ForwardingPart(context, state),  # after all that protects the site, and withdrawn before it
+            DirectPart(context, state),
             ForwardsPart(context, state),
             FailoverTestsPart(context, state),
             ProxyPart(context, state),

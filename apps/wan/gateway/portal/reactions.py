@@ -8,6 +8,7 @@ from django.db.models import Prefetch, Q
 from django.utils import timezone
 
 from apps.wan.diagnostics.portal import services as diagnoses
+from apps.wan.direct.portal.services import direct_states_record
 from apps.wan.dynamic_dns.portal.services import updates_record
 from apps.wan.gateway.portal.specs import described_pairs
 from apps.wan.lan.portal import reports as lan_reports
@@ -43,6 +44,7 @@ def gateway_events_record(events: Sequence[Event]) -> None:
     if states:
         lan_reports.lan_states_record(states)
         updates_record(states)
+        direct_states_record(states)
         changed |= _uplinks_record(states)
         # The headquarters in use decides how severe the loss of another is.
         choosing = {event.device_id for event in states if event.data.get("headquarters")}

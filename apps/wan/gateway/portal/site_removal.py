@@ -46,8 +46,8 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
         yield Deletion("Uplinks, with their history", str(uplink))
     for access in RemoteAccess.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Remote access, with its VPN devices", access.gateway.name)
-    for name in DynamicDns.objects.filter(gateway__site=site):
-        yield Deletion("Dynamic DNS", name.name)
+    for name in DynamicDns.objects.filter(gateway__site=site).values_list("name", flat=True):
+        yield Deletion("Dynamic DNS", name)
     for standby in Standby.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Standby settings", standby.gateway.name)
     yield from _orphaned_rules(site)

@@ -22,6 +22,7 @@ from django.utils.text import get_text_list
 from apps.wan.bonding.portal.lasting_proxy import LastingProxies
 from apps.wan.bonding.settings import BondingOptions
 from apps.wan.diagnostics.portal.models import pending_diagnoses
+from apps.wan.direct.portal.specs import DirectSpecs
 from apps.wan.dynamic_dns.portal.specs import dynamic_names
 from apps.wan.firewall.portal.specs import FirewallSpecs
 from apps.wan.formats.gateway_spec import (
@@ -138,6 +139,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     firewalls = FirewallSpecs({first.pk: pairs_at[first.pk] for first in firsts}, routing, uplinks.settings)
 
     remote, names = RemoteSpecs({first.pk for first in firsts}), dynamic_names({first.pk for first in firsts})
+    direct = DirectSpecs({first.pk for first in firsts}, routing)
     proxies = LastingProxies(pairs, routing.networks)
 
     def asked_pair(pair: SitePair, device: Device, first: Device) -> AskedPair:
@@ -167,6 +169,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             lans.spec(first.pk, specs, is_standby=is_standby),
             firewalls.spec(first.pk),
             dynamic_name=names.get(first.pk),
+            direct=direct.spec(first.pk, pairs_at[first.pk]),
         )
         settings = remote.extended(settings, first.pk, device)
         settings = uplinks.extended(settings, first.pk, pairs_at[first.pk])

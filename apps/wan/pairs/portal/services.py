@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from django.db import IntegrityError, connection, transaction
 from django.db.models import Model, Q
 
+from apps.wan.direct.portal.services import shortcuts_end
 from apps.wan.firewall.portal.services import (
     firewalls_keep,
     former_networks_keep,
@@ -284,6 +285,7 @@ def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
         )
         announce_removed(pair.name)
     firewalls_keep(pairs)
+    shortcuts_end([pair.gateway_a_id for pair in pairs])
     networks = [each for pair in pairs for each in _networks(pair)]
     former_networks_keep(networks)
     SitePair.objects.filter(pk__in=[pair.pk for pair in pairs]).delete()

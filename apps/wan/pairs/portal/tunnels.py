@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from django.db import transaction
 from django.db.models import Q
 
+from apps.wan.direct.portal.services import shortcuts_end
 from apps.wan.dynamic_dns.portal.services import password_revoke
 from apps.wan.pairs.portal.announcements import LinkChange, announce_links
 from apps.wan.pairs.portal.models import SitePair, TunnelEnd, WanLink
@@ -109,6 +110,7 @@ def gateway_revoke(device: Device) -> None:
     for pair in pairs:
         pair.probe_key_sealed = new_probe_key()
         pair.save(update_fields=["probe_key_sealed"])
+    shortcuts_end([gateway.pk])
     access_revoke(gateway)
     password_revoke(gateway)
     with_peers_mark([gateway.pk])

@@ -178,7 +178,8 @@ class QueuesPart(_ClassPart):
 
     def _install(self, pairs: Sequence[PairSpec]) -> None:
         try:
-            self.queues.reconcile(pairs, self.state.round_trips_ms, self._shared(), self._own_lanes(pairs))
+            state, own = self.state, self._own_lanes(pairs)
+            self.queues.reconcile(pairs, state.round_trips_ms, self._shared(), own, state.direct_uplink)
         finally:
             if rows := [asdict(rate) for rate in self.queues.rates()]:
                 columns = {name: [row[name] for row in rows] for name in rows[0]}

@@ -9,12 +9,13 @@ import socket
 from collections.abc import Collection, Iterator, Sequence
 from typing import Final
 
+from apps.wan.formats.direct_spec import DIRECT_INTERFACE, DIRECT_PORT, DIRECT_PROBE_PORT, PROBE_NETWORK
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.shared.agent.nft import matches_of, place_of, reservation_matches
 from apps.wan.shared.agent.queue_layout import Lane, LinkLane, class_id
 from apps.wan.shared.engine.addresses import version_of
 from nfvportal.datapath.linux.icmp import HAS_MAGIC
-from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed
+from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, quoted
 from nfvportal.datapath.linux.numbers import CLASS_QUEUEING, QUEUE_EGRESS, QUEUE_INGRESS
 
 TABLE: Final = "nfvportal_wan_classes"
@@ -30,14 +31,19 @@ _LINK_PROTOCOLS: Final = (
 )
 
 
-def rules_text(lanes: Sequence[Lane], pairs: Collection[PairSpec], portal: Servers = ()) -> str:
-    """Return the tables for all lanes of a gateway."""
+def rules_text(
+    lanes: Sequence[Lane], pairs: Collection[PairSpec], portal: Servers = (), direct: str = ""
+) -> str:
+    """Return the tables for all lanes of a gateway. Direct tunnels share the queues of the uplink ``direct``."""
     sending = [lane for lane in lanes if not lane.is_download]
-    lines = [line for version in FAMILIES for line in _classification(sending, version, portal)]
+    lines = [line for version in FAMILIES for line in _classification(sending, version, portal, direct)]
     if shared := [lane for lane in lanes if lane.uplink]:
         present = {name for _, name in socket.if_nameindex()}
         chains = (
-            text for lane in shared for name, text in _redirections(lane, pairs, portal) if name in present
+            text
+            for lane in shared
+            for name, text in _redirections(lane, pairs, portal, direct)
+            if name in present
         )
         lines += [f"table netdev {TABLE} {{", *chains, "}"]
     return "\n".join(lines)
@@ -53,7 +59,7 @@ def _portal_bypass(portal: Servers, ends: str, versions: Collection[int] = FAMIL
     ]
 
 
-def _classification(lanes: Sequence[Lane], version: int, portal: Servers) -> Iterator[str]:
+def _classification(lanes: Sequence[Lane], version: int, portal: Servers, direct: str) -> Iterator[str]:
     """Yield the table for packets that leave. Site pairs with the same classes share their rules."""
     linked = [lane for lane in lanes if isinstance(lane, LinkLane)]
     tunnelled = [lane for lane in linked if lane.line.peer_of(version)]
@@ -68,7 +74,7 @@ def _classification(lanes: Sequence[Lane], version: int, portal: Servers) -> Ite
         names = [f"{number}_{at}" for at in range(len(classes))]
         for at, name in enumerate(names):
             rules = [
-                f'oifname "{lane.uplink.name}" meta priority set {class_id(lane.class_number(at))}'
+                f"oifname {_exits(lane.uplink.name, direct)} meta priority set {class_id(lane.class_number(at))}"
                 for lane in lanes
                 if lane.uplink and lane.classes == classes
             ]
@@ -99,14 +105,24 @@ def _classification(lanes: Sequence[Lane], version: int, portal: Servers) -> Ite
     yield chain(
         "leave",
         CLASS_QUEUEING,
-        *(f'oifname "{lane.uplink.name}" goto sort_{numbers[lane.classes]}' for lane in lanes if lane.uplink),
+        *(
+            f"oifname {_exits(lane.uplink.name, direct)} goto sort_{numbers[lane.classes]}"
+            for lane in lanes
+            if lane.uplink
+        ),
         ports and f"{FAMILIES[version]} dscp cs6 udp dport {{ {ports} }} accept",
         places and f"oifname . rt nexthop vmap {{ {places} }}",
     )
     yield "}"
 
 
-def _redirections(lane: Lane, pairs: Collection[PairSpec], portal: Servers) -> Iterator[tuple[str, str]]:
+def _exits(uplink: str, direct: str) -> str:
+    return quoted([uplink, DIRECT_INTERFACE]) if uplink == direct else f'"{uplink}"'
+
+
+def _redirections(
+    lane: Lane, pairs: Collection[PairSpec], portal: Servers, direct: str
+) -> Iterator[tuple[str, str]]:
     """Yield interface and chain for the uplink of a lane, and for its tunnel."""
     assert lane.uplink
     hook, redirect = QUEUE_INGRESS if lane.is_download else QUEUE_EGRESS, f'fwd to "{lane.device}"'
@@ -121,7 +137,11 @@ def _redirections(lane: Lane, pairs: Collection[PairSpec], portal: Servers) -> I
         inside += [f"{_IS_MEASUREMENT} accept", *_reserved(lane, redirect)] if lane.is_download else []
         name = lane.line.interface
         yield name, chain(f"{lane.device}_tunnel", hook.on(name), *inside, *queueing)
-    encrypted = _encrypted(lane.uplink.name, pairs, is_download=lane.is_download)
+    encrypted = list(_encrypted(lane.uplink.name, pairs, is_download=lane.is_download))
+    if lane.uplink.name == direct:
+        probes = f"ip daddr {PROBE_NETWORK} udp dport {DIRECT_PROBE_PORT} accept"
+        yield DIRECT_INTERFACE, chain(f"{lane.device}_direct", hook.on(DIRECT_INTERFACE), probes, *queueing)
+        encrypted.append(f"udp {'d' if lane.is_download else 's'}port {DIRECT_PORT}")
     outside = [f"{each} accept" for each in (*encrypted, *_LINK_PROTOCOLS, _IS_MEASUREMENT)]
     yield lane.uplink.name, chain(f"{lane.device}_uplink", hook.on(lane.uplink.name), *outside, *queueing)
 

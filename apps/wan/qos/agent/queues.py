@@ -97,6 +97,7 @@ class ClassQueues:
         round_trips_ms: Mapping[str, float],
         uplinks: Mapping[str, UplinkSpec] | None = None,
         own: Sequence[Lane] = (),
+        direct: str = "",
     ) -> None:
         """Make the queues that these site pairs and uplinks ask for, and no others.
 
@@ -104,6 +105,7 @@ class ClassQueues:
             round_trips_ms: of links by name, where they are known.
             uplinks: see ``lanes_of``.
             own: the lanes of uplinks without a tunnel.
+            direct: the uplink of the direct tunnels.
 
         Raises:
             InvalidInputError: the device lacks something, or has queues of its own; says what.
@@ -112,7 +114,7 @@ class ClassQueues:
         with self._lock:
             self._problems, self._lanes = {}, [*lanes_of(pairs, uplinks), *own]
             try:
-                self._ensure(pairs, round_trips_ms)
+                self._ensure(pairs, round_trips_ms, direct)
             except (OSError, InvalidInputError) as error:
                 self._fail(self._lanes, f"cannot set up queues: {error}")
                 raise
@@ -132,7 +134,7 @@ class ClassQueues:
     def _fail(self, lanes: Iterable[Lane], problem: str) -> None:
         self._problems |= dict.fromkeys((lane.line.name for lane in lanes), problem)
 
-    def _ensure(self, pairs: Collection[PairSpec], round_trips_ms: Mapping[str, float]) -> None:
+    def _ensure(self, pairs: Collection[PairSpec], round_trips_ms: Mapping[str, float], direct: str) -> None:
         shared = [lane for lane in self._lanes if lane.uplink]
         try:
             add_ifbs([lane.device for lane in shared])
@@ -150,7 +152,7 @@ class ClassQueues:
         for name in self._install_trees():
             problem = f"needs {name} without a custom qdisc; run: tc qdisc delete dev {name} root"
             self._fail((lane for lane in self._lanes if lane.device == name), problem)
-        self._table.ensure(rules_text(self._lanes, pairs, ROUTES.servers))
+        self._table.ensure(rules_text(self._lanes, pairs, ROUTES.servers, direct))
         prune_ifbs({lane.device for lane in self._lanes})  # last: a redirection to a missing device drops
 
     def _install_trees(self) -> list[str]:

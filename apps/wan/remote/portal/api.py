@@ -1,7 +1,7 @@
 """REST for remote access."""
 
 from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import Any, ClassVar, cast
 
 from django.contrib.auth.models import User
 from django.db.models import QuerySet
@@ -11,6 +11,7 @@ from rest_framework.decorators import action
 from rest_framework.request import Request
 from rest_framework.response import Response
 
+from apps.wan.lan.portal.selectors import Status
 from apps.wan.remote.portal.devices import Issued, device_add, device_renew, device_revoke
 from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevice
 from apps.wan.remote.portal.selectors import device_list, device_statuses
@@ -56,7 +57,7 @@ class RemoteDeviceListSerializer(serializers.ListSerializer[RemoteDevice]):
 
     def to_representation(self, data: Any) -> list[Any]:
         """Return them with their states."""
-        self.context["statuses"] = dict(device_statuses(data))
+        cast(RemoteDeviceSerializer, self.child).statuses = dict(device_statuses(data))
         return super().to_representation(data)
 
 
@@ -67,6 +68,7 @@ class RemoteDeviceSerializer(StrictModelSerializer):
     owner = serializers.CharField(source="owner.username", read_only=True)
     expires_at = serializers.DateTimeField(read_only=True)
     state = serializers.SerializerMethodField()
+    statuses: Mapping[RemoteDevice, Status] | None = None
 
     class Meta:
         model = RemoteDevice
@@ -78,7 +80,7 @@ class RemoteDeviceSerializer(StrictModelSerializer):
 
     def get_state(self, device: RemoteDevice) -> str:
         """connected, not connected, expired, suspended or outdated; or why the gateway's state is not known."""
-        return (self.context.get("statuses") or dict(device_statuses([device])))[device].label
+        return (self.statuses or dict(device_statuses([device])))[device].label
 
 
 class IssuedDeviceSerializer(RemoteDeviceSerializer):

@@ -51,7 +51,7 @@ class Access(GatewaySection):
             each for each in records if each.section == "wan.remote_access" and each.action == "update"
         ):
             in_files = each.after.keys() & {"endpoint", "port", "is_full_tunnel"}
-            if in_files and RemoteDevice.objects.filter(access=each.object_id).exists():
+            if in_files and RemoteDevice.objects.filter(access=int(each.object_id)).exists():
                 yield f"The devices at {each.key[0]} need new files to follow this change."
         for each in (
             each for each in records if each.section == "wan.zone_policies" and "rules" in each.after

@@ -172,7 +172,7 @@ class DeviceForm(PageForm):
                 raise InvalidInputError("destination", f"This site has no network {name}.")
         rule = str(parse_rule("services", f"{line} {self.cleaned_data['services']}"))
         settings = LanSettings.objects.filter(gateway=gateway).first() or LanSettings(gateway=gateway)
-        policy = ZonePolicy.objects.select_for_update().filter(pk=settings.zone_policy_id).first()
+        policy = ZonePolicy.objects.select_for_update().filter(pk=settings.zone_policy_id or 0).first()
         if policy is None:
             name = gateway.site.name.replace(".", "-")
             name = f"{name[:50]}-{gateway.pk}" if ZonePolicy.objects.filter(name=name).exists() else name

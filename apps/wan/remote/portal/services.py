@@ -6,6 +6,7 @@ from typing import Any, Final
 from django.contrib.auth.models import User
 from django.db import transaction
 
+from apps.wan.formats.direct_spec import DIRECT_PORT, DIRECT_PROBE_PORT
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.forwards.portal.services import forwards_check
 from apps.wan.lan.engine.values import parse_label
@@ -23,8 +24,10 @@ from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
 ACCESS_FIELDS: Final = ("endpoint", "port", "is_full_tunnel", "lifetime_days", "is_self_service")
-# DNS, DHCP, IPsec, and the standby and the probes.
-_TAKEN_PORTS: Final = frozenset({53, 67, 68, 500, 4500, 3780, 3781, 3784})
+# DNS, DHCP, IPsec, the standby, probes and direct tunnels.
+_TAKEN_PORTS: Final = frozenset(
+    {53, 67, 68, 500, 4500, 3780, 3781, 3784, *range(DIRECT_PROBE_PORT, DIRECT_PORT + 1)}
+)
 
 
 def _fields(access: RemoteAccess) -> dict[str, Any]:

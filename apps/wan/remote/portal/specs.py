@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
-from ipaddress import IPv4Address, collapse_addresses
+from ipaddress import IPv4Network, collapse_addresses
 
 from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE, Listener, RemotePeer
@@ -82,4 +82,4 @@ def _members(names: Collection[str], user_ids: Collection[int]) -> defaultdict[s
 
 
 def _prefixes(addresses: Iterable[str]) -> tuple[str, ...]:
-    return tuple(map(str, collapse_addresses(map(IPv4Address, addresses))))
+    return tuple(map(str, collapse_addresses(map(IPv4Network, addresses))))

@@ -267,4 +267,4 @@ def _delays(access: RemoteAccess) -> Sequence[str]:
 
 def _code(file: str) -> str:
     image = qrcode.make(file, image_factory=SvgPathFillImage, error_correction=qrcode.ERROR_CORRECT_L)
-    return mark_safe(image.to_string(encoding="unicode"))  # noqa: S308  # only paths, whatever the text
+    return mark_safe(str(image.to_string(encoding="unicode")))  # noqa: S308  # only paths, whatever the text

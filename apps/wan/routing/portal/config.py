@@ -7,7 +7,7 @@ from typing import Any
 from django.db.models import QuerySet
 
 from apps.wan.routing.portal.api import BgpNeighbourSerializer, GatewayRoutingSerializer
-from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.models import ALWAYS, BgpNeighbour, GatewayRouting
 from apps.wan.routing.portal.services import neighbour_save, routing_delete, routing_save
 from apps.wan.routing.portal.site_routes import routing_lock
 from apps.wan.shared.portal.gateway_section import GatewaySection
@@ -57,6 +57,8 @@ class RoutingSettings(_RoutingSection):
             is_off = each.action == "delete" or each.after.get("connects_branches") is False
             if is_off and each.before.get("connects_branches"):
                 yield f"Open connections between the branches of {each.key[0]} end."
+            if each.after.get("direct_tunnels") == ALWAYS:
+                yield f"Traffic between branches then bypasses the zone rules, blocks and chains of {each.key[0]}."
 
 
 class BgpNeighbours(_RoutingSection):

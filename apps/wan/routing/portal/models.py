@@ -9,6 +9,7 @@ from apps.wan.shared.portal.validators import validate_prefixes
 from nfvportal.portal.accounts.sealing import unseal
 from nfvportal.portal.inventory.models import Device
 
+UNINSPECTED, ALWAYS, OFF = "uninspected", "always", "off"
 _AS_RANGE = (MinValueValidator(1), MaxValueValidator(MAX_AS))
 
 
@@ -20,6 +21,13 @@ class GatewayRouting(models.Model):
         "branch-to-branch routing",
         default=False,
         help_text="All branches of this gateway reach each other through it. Otherwise it drops their traffic.",
+    )
+    direct_tunnels = models.CharField(
+        max_length=16,
+        default=UNINSPECTED,
+        choices={UNINSPECTED: "Unless this gateway inspects the traffic", ALWAYS: "Always", OFF: "Never"},
+        help_text="Branches that exchange traffic build a tunnel to each other. Always also bypasses this gateway's "
+        "zone rules, blocked hosts and chains.",
     )
     public_addresses = models.JSONField(
         default=list,

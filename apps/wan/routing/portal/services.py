@@ -22,7 +22,7 @@ from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
-SETTINGS: Final = ("connects_branches", "public_addresses")
+SETTINGS: Final = ("connects_branches", "direct_tunnels", "public_addresses")
 NEIGHBOUR_FIELDS: Final = (
     *("address", "remote_as", "local_as"),
     *("allowed_prefixes", "max_prefixes", "announces_default"),

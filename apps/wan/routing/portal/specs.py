@@ -10,7 +10,7 @@ from apps.wan.formats.pair_spec import MAX_LISTED, GatewayLink, PairSpec
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.pairs.portal.models import SitePair, WanLink
-from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.models import OFF, BgpNeighbour, GatewayRouting
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 from apps.wan.zones.engine.rules import TRUSTED
 
@@ -21,6 +21,12 @@ class RoutingSpecs:
     def __init__(self, gateway_ids: Collection[int]) -> None:
         self._settings = {
             row.gateway_id: row for row in GatewayRouting.objects.filter(gateway__in=gateway_ids)
+        }
+        # Headquarters whose branches may build direct tunnels -> where those branches are.
+        self.direct_summaries = {
+            pk: row.branch_summary
+            for pk, row in self._settings.items()
+            if row.connects_branches and row.direct_tunnels != OFF
         }
         self._neighbours: defaultdict[int, list[BgpNeighbour]] = defaultdict(list)
         rows = BgpNeighbour.objects.filter(gateway__in=gateway_ids).defer("received", "rejected")

@@ -107,6 +107,8 @@ class GatewayState:
     report_soon: Callable[[], None] = lambda: None
     # Pair whose other end has just fallen silent -> the fast passes that are left.
     silent: Counter[str] = field(default_factory=Counter)
+    # Direct tunnels: the uplink that carries them, if there are any.
+    direct_uplink: str = ""
     # Reservations.
     grants: Callable[[], Mapping[int, Grant]] = dict
     set_health: Callable[[int, LinkHealth], None] = lambda number, health: None

@@ -117,12 +117,18 @@ def configure(name: str, held: Settings, wanted: Settings, key_path: Path) -> No
         _wg("set", name, "peer", peer.key, *words, *(("endpoint", peer.endpoint) if peer.endpoint else ()))
 
 
-def listen(name: str, held: Settings, private_key: str, port: int) -> None:
-    """Give an interface its key and port. What it has already is not set again, which would lose packets."""
+def listen(name: str, held: Settings, private_key: str, port: int, mark: int = 0) -> None:
+    """Give an interface its key, port and mark. What it has already is not set again, which would lose packets."""
     if held.public_key != _wg("pubkey", text=private_key).strip():
         _wg("set", name, "private-key", "/dev/stdin", text=private_key)
-    if held.port != port:
-        _wg("set", name, "listen-port", str(port))
+    if (held.port, held.mark) != (port, mark):
+        _wg("set", name, "fwmark", str(mark), "listen-port", str(port))
+
+
+def peer_set(name: str, key: str, allowed: Collection[str], endpoint: str = "") -> None:
+    """Add a peer, or change it without ending its session."""
+    place = ("endpoint", endpoint) if endpoint else ()
+    _wg("set", name, "peer", key, "allowed-ips", ",".join(sorted(allowed)), *place)
 
 
 def peers_remove(name: str, keys: Collection[str]) -> None:

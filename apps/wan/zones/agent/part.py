@@ -69,8 +69,8 @@ class ZonesPart(Part):
         state = self.state
         neighbours = [each.address for each in state.settings.bgp.neighbours]
         peer = state.settings.standby.peer_address if state.settings.standby else ""
-        pairs, ports = state.specs_of(state.described), [each.port for each in state.settings.listeners]
-        return Site(state.settings.lan, pairs, neighbours, peer, lists=state.lists, remote_ports=ports)
+        pairs, ports = state.specs_of(state.described), state.settings.open_ports
+        return Site(state.settings.lan, pairs, neighbours, peer, lists=state.lists, open_ports=ports)
 
     def _install(self) -> None:
         if self._table.ensure(self._texts[0]):

@@ -91,7 +91,7 @@ def _forwards(forward: Forward, opened: Opened, is_outside: bool) -> bool:
 
 def _open_connections(site: Site) -> Iterator[tuple[Opened, str]]:
     """Yield those that the gateway has not opened itself, each with the mode by which it would reach the Internet."""
-    links = {link.interface for pair in site.pairs for link in pair.links}
+    links = site.links
     tunnels = {
         (socket.IPPROTO_UDP, link.tunnel.endpoint, link.tunnel.port)
         for pair in site.pairs

@@ -12,6 +12,7 @@ from itertools import product
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from apps.wan.formats.direct_spec import DIRECT_INTERFACE, DIRECT_PORT, DIRECT_PROBE_PORT
 from apps.wan.formats.dns_views import running_views
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
 from apps.wan.formats.lan_spec import NO_LAN, PROTOCOLS, LanSpec, is_mac
@@ -79,7 +80,7 @@ class Site:
         peer: the address of the standby.
         blocked_addresses: interface and IP address of the hosts that are blocked by their MAC address.
         lists: the folders of the block lists that the device has.
-        remote_ports: those at which remote devices connect.
+        open_ports: of UDP, for remote access and direct tunnels.
     """
 
     lan: LanSpec
@@ -88,7 +89,21 @@ class Site:
     peer: str = ""
     blocked_addresses: Collection[tuple[str, str]] = ()
     lists: Mapping[str, Path] = field(default_factory=dict)
-    remote_ports: Collection[int] = ()
+    open_ports: Collection[int] = ()
+
+    @property
+    def links(self) -> set[str]:
+        """The interfaces that lead to other sites. That of direct tunnels counts before it exists, and after."""
+        own = {link.interface for pair in self.pairs for link in pair.links}
+        return own | {DIRECT_INTERFACE} if own else own
+
+    @property
+    def probe_ports(self) -> list[int]:
+        """Where probes arrive on those."""
+        return [
+            *(pair.probe_port for pair in self.pairs),
+            *[DIRECT_PROBE_PORT] * (DIRECT_PORT in self.open_ports),
+        ]
 
     @property
     def known(self) -> list[str]:
@@ -199,7 +214,7 @@ class _Table:
     def _sets(self) -> Iterator[str]:
         lan, pairs, version = self._lan, self._site.pairs, self._version
         links = [link for pair in pairs for link in pair.links]
-        interfaces = {link.interface for link in links}
+        interfaces = self._site.links
         underlays = {link.tunnel.underlay for link in links if link.tunnel}
         yield prefix_set("inside", version, self._site.inside)
         yield prefix_set(
@@ -210,8 +225,8 @@ class _Table:
         yield interface_set("networks", lan.devices(*ZONES))
         yield interface_set("links", interfaces)
         yield interface_set("known", interfaces | underlays | lan.devices(*ZONES))
-        yield named_set("probe_ports", "inet_service", [str(pair.probe_port) for pair in pairs])
-        ports = [*(link.tunnel.port for link in links if link.tunnel), *self._site.remote_ports]
+        yield named_set("probe_ports", "inet_service", list(map(str, self._site.probe_ports)))
+        ports = [*(link.tunnel.port for link in links if link.tunnel), *self._site.open_ports]
         yield named_set("tunnel_ports", "inet_service", list(map(str, ports)))
         yield from (
             prefix_set(self._people[name], version, each) for name, each in (lan.people or {}).items()

@@ -106,12 +106,10 @@ class Policy:
     def _is_needed(self, opened: Opened) -> bool:
         """Whether it goes to a port of the gateway that no rule closes."""
         client, _, protocol, port, _ = opened
-        if client.interface == LINK and (
-            protocol == "icmp" or any(port == each.probe_port for each in self._site.pairs)
-        ):
+        if client.interface == LINK and (protocol == "icmp" or port in self._site.probe_ports):
             return True
         if protocol == "udp":
-            ports = (*(each.port for each in self._tunnels), *self._site.remote_ports)
+            ports = (*(each.port for each in self._tunnels), *self._site.open_ports)
             is_tunnel = not self._is_restricted(client) and port in ports
             is_standby = client.address == self._site.peer or client.interface == STANDBY_INTERFACE
             return is_tunnel or port in _DHCP_PORTS or (is_standby and port in (SYNC_PORT, STANDBY_PORT))

@@ -8,6 +8,7 @@ from heapq import nlargest
 from typing import Any, Final
 
 from apps.wan.formats.batches import BatchKind
+from apps.wan.formats.direct_spec import DIRECT_INTERFACE
 from apps.wan.formats.lan_spec import MAX_TALKERS
 from apps.wan.lan.agent.usage.hosts import seen_hosts
 from apps.wan.shared.agent.counters import growth
@@ -46,6 +47,7 @@ class UsagePart(Part):
             await self.withdraw()
             return
         links = {link.interface for pair in state.running for link in pair.links}
+        links.update([DIRECT_INTERFACE] * bool(state.settings.direct.others))
         if await asyncio.to_thread(self._table.ensure, "".join(_tables(state.uplinks.networks, links))):
             self._counted = {}
         if self._reporter is None or self._reporter.done():

@@ -1,0 +1,1 @@
+"""Direct tunnels between branches."""

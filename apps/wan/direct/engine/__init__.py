@@ -1,0 +1,1 @@
+"""Decides when a direct path is dialled and used."""

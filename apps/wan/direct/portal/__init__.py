@@ -1,0 +1,1 @@
+"""Introduces branches to each other."""
