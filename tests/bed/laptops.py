@@ -1,4 +1,4 @@
-"""People's laptops on the Internet of ``offices.py``, which connect with ``wg-quick`` and a downloaded file."""
+"""People's laptops on the Internet, which connect with ``wg-quick`` and a downloaded file."""
 
 import os
 import re
@@ -8,6 +8,7 @@ from tests.bed.network import Host, add_machines, attach, inside
 from tests.bed.processes import run
 from tests.support.form_pages import FormPage
 
+PASSWORD = "a long enough secret"
 # The real one would change the name servers of this whole machine.
 RESOLVCONF = '#!/bin/sh\n[ "$1" != -a ] || cat > "$(dirname "$0")/resolv.conf"\n'
 
@@ -15,7 +16,7 @@ RESOLVCONF = '#!/bin/sh\n[ "$1" != -a ] || cat > "$(dirname "$0")/resolv.conf"\n
 class Laptop:
     """A machine with the public address ``203.0.113.(4 * number + 2)``."""
 
-    def __init__(self, bed, name, number):
+    def __init__(self, bed, name, number, router="net"):
         self.name, self.host, self.public = name, Host(name), f"203.0.113.{4 * number + 2}"
         self._folder = bed.agent_folder(name)
         self._folder.mkdir()
@@ -23,7 +24,7 @@ class Laptop:
         (self._folder / "resolvconf").chmod(0o755)
         self._file = self._folder / f"{name}.conf"
         add_machines(name)
-        attach(name, "eth0", f"{self.public}/30", "net", name, f"203.0.113.{4 * number + 1}")
+        attach(name, "eth0", f"{self.public}/30", router, name, f"203.0.113.{4 * number + 1}")
 
     def connect(self, file=""):
         """Turn the tunnel off and on, with a new file or the former one."""
@@ -59,3 +60,12 @@ def device_add(browser, gateway, owner, **fields):
     """Add a person's device as an administrator does, and return its file."""
     form = FormPage(browser, f"/wan/gateways/{gateway}/remote-access/devices/add/")
     return downloaded(form.send(owner=owner, **{"name": "laptop"} | fields).page)
+
+
+def access_set_up(operator, gateway, endpoint, *people, **fields):
+    """Turn remote access on with the form's defaults, and add users with the role member."""
+    FormPage(operator.browser, f"/wan/gateways/{gateway}/remote-access/").save(endpoint=endpoint, **fields)
+    for name in people:
+        FormPage(operator.browser, "/config/objects/users/add/?role=member").save(
+            name=name, password=PASSWORD
+        )

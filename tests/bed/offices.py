@@ -24,6 +24,7 @@ from tests.support.lan_clients import dhcp_lease
 from tests.support.waiting import wait_until
 
 OFFICES = {"paris": 11, "lyon": 12, "nice": 13}
+ZONE = "dyn.example"  # ``web`` may serve it
 DOWNLOAD_MBPS, UPLOAD_MBPS = {1: 50, 2: 20}, {1: 10, 2: 5}
 
 
@@ -90,6 +91,22 @@ def headquarters_make(bed):
     operator.wait_up()
 
 
+def ordinary_nat(provider, *options):
+    """Have a provider's router drop what nobody inside has asked for. ``options`` are those of ``masquerade``."""
+    translation = f"type nat hook postrouting priority 90; oifname up0 masquerade {' '.join(options)};"
+    closed = "type filter hook input priority 0; iifname up0 drop;"
+    nft(provider, "flush chain ip provider exposed")
+    nft(provider, "table ip ordinary; delete table ip ordinary")
+    nft(provider, f"table ip ordinary {{ chain out {{ {translation} }}; chain in {{ {closed} }}; }}")
+
+
+def expose(provider, own):
+    """Have a provider's router pass all that comes from outside to an address."""
+    exposed = f"type nat hook prerouting priority dstnat; iifname up0 dnat to {own};"
+    nft(provider, "table ip ordinary; delete table ip ordinary")
+    nft(provider, f"table ip provider {{ chain exposed {{ {exposed} }}; }}")
+
+
 def _cable(bed):
     add_machines("net", "web")
     connect_management("net", "portal")
@@ -103,7 +120,7 @@ def _cable(bed):
         for line in (1, 2):
             _add_provider(name, line)
     options = f"--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --address=/www.example/{WEB}"
-    bed.start("net", "dnsmasq", *options.split())
+    bed.start("net", "dnsmasq", *options.split(), f"--server=/{ZONE}/{WEB}")
 
 
 def _add_provider(name, line):
@@ -115,6 +132,5 @@ def _add_provider(name, line):
     ip(f"{name}-gw", f"route add default via {router} metric {line}00")
     ip(provider, f"route add 10.{OFFICES[name]}.0.0/16 via {own}")
     masquerade(provider, "up0")
-    exposed = f"type nat hook prerouting priority dstnat; iifname up0 dnat to {own};"
-    nft(provider, f"table ip provider {{ chain exposed {{ {exposed} }}; }}")
+    expose(provider, own)
     on(provider, f"tc qdisc add dev up0 root tbf rate {UPLOAD_MBPS[line]}mbit burst 16k latency 500ms")

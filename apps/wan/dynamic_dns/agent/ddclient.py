@@ -59,7 +59,9 @@ class Ddclient:
         if found and not re.search("FAILED|FATAL|unable to determine", output) and address in ("", found[1]):
             return found[1]
         self.forget()  # or it would wait minutes before the next attempt
-        words = re.sub(r"\b(FAILED|FATAL|WARNING):", "", output.replace(name.password, "…"))
+        words = re.sub(
+            r"\b(FAILED|FATAL|WARNING):|.*failed closing.*", "", output.replace(name.password, "…")
+        )
         raise OSError(" ".join(words.split())[-MAX_ERROR_LENGTH:] or "ddclient gave no reason")
 
     def forget(self) -> None:

@@ -7,7 +7,7 @@ from typing import Any, Final
 from django.db import transaction
 
 from apps.wan.dynamic_dns.portal.models import DynamicDns
-from apps.wan.formats.remote_spec import parse_word
+from apps.wan.formats.remote_spec import NSUPDATE, parse_word
 from apps.wan.lan.engine.values import parse_domain
 from apps.wan.routing.portal.services import gateway_check
 from apps.wan.standby.portal.services import with_standbys_mark
@@ -21,6 +21,7 @@ from nfvportal.portal.inventory.services import Actor, fields_clean, validation_
 
 FIELDS: Final = ("name", "protocol", "server", "login", "address_url")
 _SERVER: Final = re.compile(r"[a-z0-9][a-z0-9.-]*(:\d{1,5})?")
+_BASE64: Final = re.compile("([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 _REPORTED: Final = ("name", "uplink", "address", "error")
 
 
@@ -45,6 +46,10 @@ def dynamic_dns_save(*, row: DynamicDns, fields: Mapping[str, Any], actor: Actor
         after, password = _fields(row), parse_word("password", fields.get("password", ""))
         if not password and (not before or before["server"] != row.server):
             raise InvalidInputError("password", "is needed, also again for another server")
+        if row.protocol == NSUPDATE and not _BASE64.fullmatch(password or row.password):
+            raise InvalidInputError(
+                "password", "must be the key's secret in Base64, as tsig-keygen prints it"
+            )
         has_new_password = bool(password) and password != row.password
         if has_new_password:
             row.password_sealed = seal(password)

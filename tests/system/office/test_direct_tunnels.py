@@ -1,0 +1,118 @@
+"""Two branches behind NAT find each other. ``bench wan --only peers`` has the times."""
+
+import pytest
+
+from tests.bed.faults import black_hole, dropped, portal_frozen
+from tests.bed.network import Host, ip, on
+from tests.bed.offices import expose, headquarters_make, host_of, office_add, ordinary_nat, public
+from tests.bed.traffic import connects, exchange, probing, receive, session, transfer
+from tests.support.form_pages import FormPage
+from tests.support.waiting import wait_until
+
+LYON, NICE = Host("lyon-host"), Host("nice-host")
+PROVIDERS = {f"{name}-isp{line}": f"192.168.{line}.2" for name in ("lyon", "nice") for line in (1, 2)}
+
+
+@pytest.fixture(scope="module")
+def branches(file_bed):
+    for each in PROVIDERS:
+        ordinary_nat(each)
+    office_add(file_bed, "lyon")
+    headquarters_make(file_bed)
+    for name in ("lyon", "nice"):  # a busy test machine stalls for longer than the default 30 ms
+        file_bed.operator.change_pair(name, probe_interval_ms=100, probe_multiplier=10, hold_max_s=2)
+    yield
+    for each, own in PROVIDERS.items():
+        expose(each, own)
+
+
+@pytest.fixture
+def call(branches, bed):
+    """Datagrams between the branches, which the headquarters connects with every default."""
+    routing = bed.operator.rows("wan/gateway-routing")[0]["id"]
+    FormPage(bed.operator.browser, f"/config/objects/wan.gateway_routing/{routing}/").save(
+        connects_branches="on"
+    )
+    with probing(LYON, NICE, host_of("nice"), 7001, every_s=0.1, is_echoed=True) as times_s:
+        yield times_s
+
+
+def wait_shown(operator, state, words=""):
+    def is_shown():
+        return [(row["state"], words in row["message"]) for row in operator.rows("wan/direct-tunnels")] == [
+            (state, True)
+        ]
+
+    operator.wait(is_shown, f"the path is {state} {words}")
+
+
+def is_direct():
+    """Whether both branches route into the direct tunnel."""
+    ways = (("lyon", "nice"), ("nice", "lyon"))
+    routes = (
+        ip(f"{own}-gw", f"route get {host_of(other)} from {host_of(own)} iif lan0") for own, other in ways
+    )
+    return all("nfvdirect" in each for each in routes)
+
+
+def without_transit():
+    return dropped("paris-gw", "inet", "forward", "")
+
+
+def no_direct_path():
+    ends = ", ".join(public(name, line) for name in ("lyon", "nice") for line in (1, 2))
+    return dropped("net", "ip", "forward", f"ip saddr {{ {ends} }} ip daddr {{ {ends} }}")
+
+
+def test_traffic_takes_the_direct_path_while_it_works_and_nothing_would_inspect_it(bed, operator, call):
+    wait_shown(operator, "direct")
+    with session(LYON, NICE, host_of("nice")) as ends:
+        with without_transit(), transfer("lyon-host", "nice-host", host_of("nice")) as (download, _):
+            receive(download, 500_000)
+            exchange(*ends)
+        with no_direct_path():
+            exchange(*ends)
+            wait_shown(operator, "via headquarters", "has failed")
+        wait_shown(operator, "direct")
+        with portal_frozen(bed.portal), without_transit():
+            exchange(*ends)
+        with black_hole("lyon-isp1"):
+            exchange(*ends)
+            wait_until(
+                lambda: public("lyon", 2) in on("nice-gw", "wg show nfvdirect endpoints"), "the other line"
+            )
+            wait_shown(operator, "direct")
+        wait_until(
+            lambda: public("lyon", 1) in on("nice-gw", "wg show nfvdirect endpoints"), "the first line"
+        )
+        wait_shown(operator, "direct")
+
+        # A branch's own rules apply as before, and those of the headquarters end the shortcut.
+        for site, port in (("nice", 23), ("paris", 24)):
+            assert is_direct()
+            operator.call("wan/zone-policies", name=site, rules=[f"deny sites to any tcp:{port}"])
+            operator.call("wan/lan-settings", gateway=f"{site}-gw", zone_policy=site)
+            wait_until(
+                lambda port=port: not connects("lyon-host", "nice-host", host_of("nice"), port, 2), "a denial"
+            )
+        wait_shown(operator, "via headquarters", "deny sites to any tcp:24")
+        exchange(*ends)
+        operator.change("wan/gateway-routing", {"gateway": "paris-gw"}, direct_tunnels="always")
+        wait_shown(operator, "direct")
+        assert connects("lyon-host", "nice-host", host_of("nice"), 24, 5)
+        exchange(*ends)
+
+
+def test_random_ports_need_one_reachable_end(bed, operator, call):
+    wait_shown(operator, "direct")
+    operator.change("wan/gateway-routing", {"gateway": "paris-gw"}, direct_tunnels="off")
+    wait_until(
+        lambda: "nfvdirect" not in ip("lyon-gw", "link") + ip("nice-gw", "link"), "the tunnel is removed"
+    )
+    for each in PROVIDERS:
+        ordinary_nat(each, "random")
+        on(each, "conntrack -D -p udp --sport 31819") if "31819" in on(each, "conntrack -L") else None
+    operator.change("wan/gateway-routing", {"gateway": "paris-gw"}, direct_tunnels="uninspected")
+    wait_shown(operator, "via headquarters", "get no answer")
+    with session(LYON, NICE, host_of("nice")) as ends:
+        exchange(*ends)
