@@ -56,6 +56,7 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "unbound": ("unbound", "names that are blocked behind a CNAME are not tested"),
     "chromium": ("chromium", "ECH is not tested: the headless shell lacks the browser's own resolver"),
     "ddclient": ("ddclient", "dynamic DNS is not tested"),
+    "nsupdate": ("bind9-dnsutils", "dynamic DNS by RFC 2136 is not tested"),
     "named": ("bind9", "dynamic DNS is not tested against a real name server"),
     "dnsperf": ("dnsperf", "list updates are not tested under load"),
     "location": ("location", "lists of countries are not tested"),

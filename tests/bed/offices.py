@@ -7,10 +7,14 @@
 Each provider's router passes all that comes from outside to the gateway, and queues uploads for half a second.
 """
 
+import socket
+
+from nfvportal.datapath.linux.conntrack import connections, forget
 from tests.bed.internet import UNBONDED, WEB, masquerade
 from tests.bed.network import (
     NAME_SERVER,
     add_machines,
+    at,
     attach,
     connect_management,
     ip,
@@ -93,11 +97,15 @@ def headquarters_make(bed):
 
 def ordinary_nat(provider, *options):
     """Have a provider's router drop what nobody inside has asked for. ``options`` are those of ``masquerade``."""
-    translation = f"type nat hook postrouting priority 90; oifname up0 masquerade {' '.join(options)};"
+    translation = (
+        f"type nat hook postrouting priority 90; oifname up0 meta l4proto udp masquerade {' '.join(options)};"
+    )
     closed = "type filter hook input priority 0; iifname up0 drop;"
     nft(provider, "flush chain ip provider exposed")
     nft(provider, "table ip ordinary; delete table ip ordinary")
     nft(provider, f"table ip ordinary {{ chain out {{ {translation} }}; chain in {{ {closed} }}; }}")
+    with at(provider):
+        forget([each for each in connections() if each.original.protocol == socket.IPPROTO_UDP])
 
 
 def expose(provider, own):

@@ -19,6 +19,11 @@ parse_key = pattern(KEY, "a key of WireGuard")
 parse_word = pattern(
     re.compile(r"[!$-&(-\[\]-~]{0,200}"), "at most 200 ASCII characters, without spaces, quotes, # and \\"
 )
+# For a server without a dot, ddclient would send the password to its default provider.
+parse_server = pattern(
+    re.compile(r"(?=.{1,200}\Z)([a-z0-9][a-z0-9-]*\.)+[a-z0-9][a-z0-9-]*(:[0-9]{1,5})?"),
+    "a whole host name or an IPv4 address, without https:// and a path",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +57,7 @@ class DynamicName:
 
     name: Annotated[str, word(253)]
     protocol: Annotated[str, choice(DYNDNS2, NSUPDATE)]
-    server: Annotated[str, parse_word]
+    server: Annotated[str, parse_server]
     login: Annotated[str, parse_word]
     password: Annotated[str, parse_word] = field(repr=False)
     address_url: Annotated[str, parse_word] = ""

@@ -31,7 +31,7 @@ INSTALLED: Final = (
 # What apt can install in a machine.
 OFFERED: Final = (
     "wireguard-tools", "wireguard-go", "bird2", "keepalived", "openssl", "dnsmasq-base", "unbound",
-    "iputils-ping", "nftables",
+    "iputils-ping", "nftables", "ddclient", "libio-socket-ssl-perl", "bind9-dnsutils",
     "python3-venv", "python3-numpy", "etcd-server", "network-manager", "git", "postgresql", "redis-server", "nginx",
     "tcpdump", "ethtool", "iperf3", "conntrackd",
 )  # fmt: skip

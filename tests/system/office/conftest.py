@@ -8,5 +8,5 @@ from tests.bed.offices import one_office
 
 @pytest.fixture(scope="package")
 def whole_bed():
-    with new_bed(one_office) as bed:
+    with new_bed(one_office, DIRECT_IDLE_S="10") as bed:
         yield bed

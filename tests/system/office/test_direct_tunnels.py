@@ -10,10 +10,11 @@ from tests.support.form_pages import FormPage
 from tests.support.waiting import wait_until
 
 LYON, NICE = Host("lyon-host"), Host("nice-host")
+ROUTING = {"gateway": "paris-gw"}
 PROVIDERS = {f"{name}-isp{line}": f"192.168.{line}.2" for name in ("lyon", "nice") for line in (1, 2)}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="module", autouse=True)
 def branches(file_bed):
     for each in PROVIDERS:
         ordinary_nat(each)
@@ -26,15 +27,19 @@ def branches(file_bed):
         expose(each, own)
 
 
+def calling():
+    return probing(LYON, NICE, host_of("nice"), 7001, every_s=0.1, is_echoed=True)
+
+
 @pytest.fixture
-def call(branches, bed):
+def call(bed):
     """Datagrams between the branches, which the headquarters connects with every default."""
-    routing = bed.operator.rows("wan/gateway-routing")[0]["id"]
+    routing = bed.operator.row("wan/gateway-routing", ROUTING)["id"]
     FormPage(bed.operator.browser, f"/config/objects/wan.gateway_routing/{routing}/").save(
         connects_branches="on"
     )
-    with probing(LYON, NICE, host_of("nice"), 7001, every_s=0.1, is_echoed=True) as times_s:
-        yield times_s
+    with calling():
+        yield
 
 
 def wait_shown(operator, state, words=""):
@@ -97,22 +102,44 @@ def test_traffic_takes_the_direct_path_while_it_works_and_nothing_would_inspect_
             )
         wait_shown(operator, "via headquarters", "deny sites to any tcp:24")
         exchange(*ends)
-        operator.change("wan/gateway-routing", {"gateway": "paris-gw"}, direct_tunnels="always")
+        operator.change("wan/gateway-routing", ROUTING, direct_tunnels="always")
         wait_shown(operator, "direct")
         assert connects("lyon-host", "nice-host", host_of("nice"), 24, 5)
         exchange(*ends)
 
 
-def test_random_ports_need_one_reachable_end(bed, operator, call):
-    wait_shown(operator, "direct")
-    operator.change("wan/gateway-routing", {"gateway": "paris-gw"}, direct_tunnels="off")
+def wait_removed(operator):
     wait_until(
         lambda: "nfvdirect" not in ip("lyon-gw", "link") + ip("nice-gw", "link"), "the tunnel is removed"
     )
-    for each in PROVIDERS:
-        ordinary_nat(each, "random")
-        on(each, "conntrack -D -p udp --sport 31819") if "31819" in on(each, "conntrack -L") else None
-    operator.change("wan/gateway-routing", {"gateway": "paris-gw"}, direct_tunnels="uninspected")
-    wait_shown(operator, "via headquarters", "get no answer")
-    with session(LYON, NICE, host_of("nice")) as ends:
-        exchange(*ends)
+    assert operator.rows("wan/direct-tunnels") == []
+
+
+def test_nats_that_change_ports(bed, operator):
+    def rebuilt(lyon, nice):
+        operator.change("wan/gateway-routing", ROUTING, connects_branches=True, direct_tunnels="off")
+        wait_removed(operator)
+        for name, options in {"lyon-isp1": lyon, "nice-isp1": nice}.items():
+            ordinary_nat(name, options) if options else expose(name, PROVIDERS[name])
+        operator.change("wan/gateway-routing", ROUTING, direct_tunnels="uninspected")
+
+    with calling():
+        rebuilt("random", "random")
+        wait_shown(operator, "via headquarters", "get no answer")
+        with session(LYON, NICE, host_of("nice")) as ends:
+            exchange(*ends)
+        rebuilt("random", "")
+        wait_shown(operator, "direct")
+        rebuilt("to :20000-20999", "to :21000-21999")  # another port, but one for all destinations
+        wait_shown(operator, "direct")
+    wait_removed(operator)
+
+
+def test_a_person_at_the_headquarters_reaches_a_branch(bed, operator):
+    operator.change("wan/gateway-routing", ROUTING, connects_branches=False)
+    access_set_up(operator, "paris-gw", public("paris", 1), "dora")
+    file = device_add(operator.browser, "paris-gw", "dora", destination="site:lyon")
+    operator.wait_applied("paris-gw")
+    Laptop(bed, "dora", 4).connect(file)
+    wait_until(lambda: connects("dora", "lyon-host", host_of("lyon"), 443), "dora reaches lyon")
+    assert not connects("dora", "nice-host", host_of("nice"), 443)

@@ -14,7 +14,8 @@ from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
 from tests.bed.internet import SHOP
 from tests.bed.internet import WEB as FAR_AWAY
-from tests.bed.network import Host, inside, socket_of
+from tests.bed.laptops import Laptop, access_set_up, device_add
+from tests.bed.network import Host, inside, ip, socket_of
 from tests.bed.traffic import longest_gap_s, probing, seen_as
 from tests.support.external_servers import certificates_write
 from tests.support.foreign import missing_tool
@@ -101,6 +102,18 @@ def add_firewall_and_rules(operator):
     operator.finish(Path(answer[1]["location"]).name)
 
 
+def assert_a_remote_device_is_inspected(bed):
+    operator, laptop = bed.operator, Laptop(bed, "erin", 9, PROVIDER)
+    uplink = ip(GATEWAY, "-4 -brief address show wan1").split()[2].partition("/")[0]
+    access_set_up(operator, GATEWAY, uplink, "erin", is_full_tunnel="on")
+    file = device_add(operator.browser, GATEWAY, "erin", destination="internet")
+    operator.wait_applied(GATEWAY)
+    laptop.connect(file)
+    wait_until(lambda: arrives("erin", b"harmless"), "erin reaches the Internet")
+    assert not arrives("erin", b"WORM")
+    assert not seen_as(laptop.host, Host(PROVIDER), WEB, DENIED_PORT)
+
+
 @needs_suricata
 @pytest.mark.skipif(bool(missing_tool("gtlsclient")), reason="ngtcp2 is not installed")
 def test_guests_lose_a_website_and_the_ips_joins_an_existing_firewall(bed, branch):
@@ -132,6 +145,8 @@ def test_guests_lose_a_website_and_the_ips_joins_an_existing_firewall(bed, branc
     )
     for drop in drops:
         operator.wait(lambda drop=drop: re.search(drop, FormPage(operator.browser, branch).text), drop)
+
+    assert_a_remote_device_is_inspected(bed)
 
     FormPage(operator.browser, revert).confirm()
     wait_until(lambda: arrives("guests", b"WORM"), "the IPS is gone")

@@ -5,6 +5,7 @@ from tests.system.walk.state import (
     BACKUP,
     EXCEPTING,
     FOR_B,
+    LAPTOP,
     LISTED,
     SITES,
     STANDBY,
@@ -23,6 +24,7 @@ KEYS = {  # the sections in the order in which they can be created, and the key 
     "block_lists": ("name",),
     "devices": ("name",), "wan.uplinks": ("gateway", "interface"), "links": ("name",),
     "wan.networks": ("gateway", "name"), "wan.site_pairs": ("name",), "wan.wan_settings": ("gateway",),
+    "wan.remote_access": ("gateway",), "wan.people_groups": ("name",),
     "wan.gateway_routing": ("gateway",), "wan.zone_policies": ("name",), "wan.lan_settings": ("gateway",),
     "wan.port_forwards": ("gateway", "name"), "chains.attachment_points": ("device",), "chains.appliances": ("name",),
     "chains.chains": ("name",), "slices.slices": ("name",), "wan.dhcp_reservations": ("gateway", "mac"),
@@ -48,7 +50,7 @@ DEFAULTS = {
         "spreads_flows": True,
         "proxies_ipv6": True,
     },
-    "wan.gateway_routing": {"connects_branches": False},
+    "wan.gateway_routing": {"connects_branches": False, "direct_tunnels": "uninspected"},
     "wan.lan_settings": {"blocked_hosts": []},
     "wan.port_forwards": {"via": "providers", "protocol": "tcp", "sources": []},
     "chains.attachment_points": {"covers_all_networks": True, "on_failure": "closed"},
@@ -115,7 +117,13 @@ def document(state):
 
     add("block_lists", name="names", entries="blocked.test")
     add("block_lists", name="web", kind="addresses", entries=f"{WEB}\n{WEB_6}")
-    add("wan.gateway_routing", gateway="hq", connects_branches=state["hq.connects"])
+    direct = "uninspected" if state["hq.direct"] else "off"
+    add("wan.gateway_routing", gateway="hq", connects_branches=state["hq.connects"], direct_tunnels=direct)
+    add("wan.people_groups", name="staff", members=["admin"])
+    if state["b1.r"]:
+        own = {"address": f"{address(state, LAPTOP, last=1)}/24", "zone": "isolated", "has_dhcp": False}
+        add("wan.networks", gateway="b1", name="r", interface="nfvremote", **own)
+        add("wan.remote_access", gateway="b1", endpoint="laptop.test", is_full_tunnel=True)
     for name, site in ((BACKUP, BACKUP), (STANDBY, "b2")):
         add("devices", name=name, site=site, kind="gateway", roles=["wan.gateway"])
     add("wan.networks", gateway=BACKUP, name="a", interface="lana", address="10.21.1.1/24")

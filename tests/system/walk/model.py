@@ -1,6 +1,6 @@
 """What the manual says of each flow. It imports nothing from the product.
 
-Sources: ``docs/wan/{lan,internet,routing}.md`` and ``docs/chains/{attachment,concepts}.md``.
+Sources: ``docs/wan/{lan,internet,routing,remote-access}.md`` and ``docs/chains/{attachment,concepts}.md``.
 """
 
 import itertools
@@ -13,6 +13,8 @@ from tests.system.walk.state import (
     HOSTS,
     HQ_LINES,
     HTTP,
+    LAPTOP,
+    PEOPLE,
     SITES,
     SSH,
     TCP,
@@ -23,6 +25,7 @@ from tests.system.walk.state import (
     address,
     forward_port,
     is_managed,
+    laptop_endpoint,
     network,
     public,
     uplink_ends,
@@ -99,7 +102,19 @@ class Model:
                         found[flow] = self.to_forward(flow, site, state[f"{site}.forward{slot}"])
         for site in SITES:
             found |= self.from_providers(site)
+        if laptop_endpoint(state):
+            found |= self.from_laptop(services)
         return {flow: outcome for flow, outcome in found.items() if outcome.server != "?"}
+
+    def from_laptop(self, services):
+        """``docs/wan/remote-access.md``: a device is a host of an isolated network."""
+        source, found = address(self.state, LAPTOP, last=2), {}
+        for server, service in itertools.product([*HOSTS, "web"], services):
+            if destination := address(self.state, server):
+                flow = Flow(LAPTOP, source, destination, *service)
+                found[flow] = self.to_internet(flow) if server == "web" else self.to_host(flow, server)
+        flow = Flow(LAPTOP, source, address(self.state, LAPTOP, last=1), "tcp", TCP)
+        return found | {flow: self.to_gateway(flow)}
 
     def entries(self, site):
         """Return the public addresses at which a site could publish a port."""
@@ -154,7 +169,7 @@ class Model:
         names = ["internet", "list:web"] if end == "web" else [f"site:{end[:2]}"]
         if end != "web":
             names += [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
-        return word in ("any", its_address, *names)
+        return word in ("any", its_address, *names, *PEOPLE * ((site, end) == ("b1", LAPTOP)))
 
     def rules_from(self, site, flow):
         for action, source, _, destination, *services in map(str.split, self.state[f"{site}.rules"]):
@@ -209,7 +224,7 @@ class Model:
         if not self.is_inspected(site, host):
             return set()
         general, guests = (set(self.state[f"{site}.{name}"] or ()) for name in ("chain", "guests"))
-        if host[2] == "a":
+        if host[2] != "b":
             return general
         return guests if self.state[f"{site}.skips"] else general | guests
 

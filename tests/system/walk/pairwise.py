@@ -8,6 +8,7 @@ from tests.system.walk.state import (
     BRANCHES,
     FIRST,
     HTTP,
+    REMOTE_NETWORK,
     SITES,
     TCP,
     UDP,
@@ -115,6 +116,8 @@ def configurations():
                     "sources": [],
                 }
             state |= {f"{site}.{name}": value for name, value in own.items() if name != "via"}
+        if number % 2:
+            state |= {"b1.r": REMOTE_NETWORK, "b1.rules": [*state["b1.rules"], "allow group:staff to any"]}
         yield state
 
 

@@ -18,9 +18,13 @@ EXCEPTING = "url_filter except in b"
 # The backup headquarters, and the standby of b2.
 BACKUP, BACKUP_ADDRESS, STANDBY = "h2", "203.0.113.6", "b2-gw2"
 
+# A person's device at b1. It is the host of the network r, but only ever a client.
+LAPTOP, REMOTE_NETWORK = "b1r", {"subnet": 9, "zone": "isolated", "ipv6": False}
+PEOPLE = ("person:admin", "group:staff")
+
 BONDING = ("rates", "spread", "proxy6", "balance")
 # A branch that is "deleted" has no site pair, and so is an office by itself.
-FIRST = {"hq.connects": False, "b2.standby": False}
+FIRST = {"hq.connects": False, "hq.direct": True, "b1.r": None, "b2.standby": False}
 FIRST |= {"hq.uplinks": [], "hq.internet": "unmanaged", "hq.cut": None}
 for _site in SITES:
     _own = {"a": {"subnet": 1, "zone": "trusted", "ipv6": True}, "b": None, "rules": [], "usage": True}
@@ -51,6 +55,12 @@ def address(state, host, version=4, last=10):
         return None
     six = "2001:db8:{}:{}::{}" if own["ipv6"] == "global" else "fd00:{}:{}::{}"
     return ("10.{}.{}.{}" if version == 4 else six).format(SITES[host[:2]], own["subnet"], last)
+
+
+def laptop_endpoint(state):
+    """Return where the laptop connects; None if it cannot."""
+    lines = [n for n in working(state, "b1") if n != 2]
+    return public("b1", lines[0]) if state["b1.r"] and lines else None
 
 
 def public(site, uplink):

@@ -17,6 +17,8 @@ from tests.system.walk.state import (
     FOR_B,
     HOSTS,
     HTTP,
+    PEOPLE,
+    REMOTE_NETWORK,
     SITES,
     TCP,
     UDP,
@@ -60,7 +62,7 @@ def draw_rules(dice, old, host_address):
         f"site:{pick(list(SITES))}",
     ]
     service = pick(("", "tcp", f"tcp:{TCP}", f"udp:{UDP}", "icmp", f"tcp:{HTTP} udp"))
-    source = pick(ends)
+    source = pick(ends + list(PEOPLE) * (host_address.startswith("10.11.")))
     destination = pick([each for each in (*ends, "gateway") if not each == source == "list:web"])
     return [f"{pick(('allow', 'deny'))} {source} to {destination} {service}".strip(), *old]
 
@@ -81,6 +83,8 @@ def draw_value(dice, state, site, name):
             }
             field = pick(["subnet", "ipv6"] + ["zone"] * 2 * (name == "b"))
             return old | {field: new[field]} if old else new
+        case "r":
+            return None if old else REMOTE_NETWORK
         case "rules":
             return draw_rules(dice, old, address(state, host))
         case "forward1" | "forward2":
@@ -143,7 +147,7 @@ WEIGHTS = {
     "cut": 2,
 }
 WEIGHTS |= {"standby": 3, "guests": 3, "forward1": 2, "usage": 0.5, "disjoint": 0.5, "fallback": 0.5}
-WEIGHTS |= {"spread": 2, "proxy6": 2, "rates": 0.5, "skips": 6, "deleted": 1.5}
+WEIGHTS |= {"spread": 2, "proxy6": 2, "rates": 0.5, "skips": 6, "deleted": 1.5, "r": 4}
 
 
 def draw_step(dice, state, undo):

@@ -19,6 +19,7 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
+from tests.bed.laptops import Laptop
 from tests.bed.network import ip, nft, socket_of
 from tests.support.lan_clients import dhcp_lease
 from tests.support.waiting import PATIENCE_S
@@ -34,6 +35,7 @@ from tests.system.walk.state import (
     HQ,
     HQ_LINES,
     HTTP,
+    LAPTOP,
     SITES,
     STANDBY,
     TRANSLATED,
@@ -41,6 +43,7 @@ from tests.system.walk.state import (
     WEB_6,
     address,
     is_valid,
+    laptop_endpoint,
     mac_of,
     network,
     plugged,
@@ -77,6 +80,16 @@ class Walk:
         self.wrong, self.left = {}, set()  # already reported, and not waited for again
         self.disturbed = []  # which gateway had to repair its kernel's state, and when
         self.sampler, self.read, self.first = random.Random(0), Counter(), None
+        self.laptop, self.file = Laptop(bed, LAPTOP, 5), ""
+
+    def connect_laptop(self):
+        """Give the laptop a file if it needs one, and lead it to a line that works."""
+        if endpoint := laptop_endpoint(self.state):
+            if not self.portal.rows("wan/remote-devices/"):
+                device = {"gateway": "b1", "owner": "admin", "name": "laptop"}
+                self.file = self.portal.api("POST", "wan/remote-devices/", device)["file"]
+                until(self.limit_s, self.portal.pending_devices)
+            self.laptop.connect(self.file.replace("laptop.test", endpoint))
 
     def fault(self, kind, site):
         if kind in ("flush", "flap"):
@@ -217,6 +230,8 @@ class Walk:
             return True
         if "hq.internet" in changed and flow.destination == WEB:
             return True  # the headquarters may choose another line
+        if flow.client == LAPTOP and "r" in names:
+            return True
         if "flush" in names:
             return True  # packets go astray until the repair
         if flow.port == TRANSLATED and names & {"nat", "attachment"}:
@@ -393,6 +408,7 @@ class Walk:
                     self._wait_elected()
                 self._hand_over(STANDBY, "b2")
             found["applied"] = until(self.limit_s, lambda: self.portal.pending(self.state), 1)
+        self.connect_laptop()
         applied_s = time.monotonic() - began
         found["leak"] = sorted(map(str, leaks))
         self.traffic.each(self.traffic.push, self.traffic.accepted)

@@ -16,6 +16,8 @@ LEFT_OUT = {
     "changes no packet": {
         "wan.site_pairs": "has_fast_samples",
         "wan.uplinks": "provider",
+        "wan.remote_access": "is_self_service",
+        "wan.people_groups": "sso_group",
         "wan.standby_gateways": "router_id",
         "chains.chains": "title packet_bytes slo_p99_ms keeps_awake copy_of",
         "chains.attachment_points": "variables server_prefixes",
@@ -29,7 +31,8 @@ LEFT_OUT = {
         "chains.attachment_points": "offloads_flows",
     },
     "changes only the contents of DHCP and DNS answers": {
-        "wan.networks": "has_dhcp dhcp_range lease_minutes dhcp_options",
+        "wan.networks": "dhcp_range lease_minutes dhcp_options",
+        "wan.dynamic_dns": "gateway name protocol server login password address_url",
         "wan.dhcp_reservations": "name",
         "wan.lan_settings": "has_resolver domain name_servers forwarded_domains",
         "wan.site_pairs": "name_servers",
@@ -51,6 +54,7 @@ LEFT_OUT = {
         "wan.site_pairs": "internet_inbound internet_allows_ssh",
         "wan.wan_settings": "internet_inbound internet_allows_ssh",
         "wan.lan_settings": "inbound_exceptions",
+        "wan.remote_access": "port lifetime_days",
         "chains.attachment_points": "skipped_networks",
         "chains.chains": "priority is_one_way",
         "chains.signature_overrides": "sid action chain note",

@@ -22,13 +22,29 @@ class Rule:
     is_for_people: bool = False
 
 
-VIEWER, OPERATOR, ADMIN = Role.VIEWER, Role.OPERATOR, Role.ADMIN
+MEMBER, VIEWER, OPERATOR, ADMIN = Role.MEMBER, Role.VIEWER, Role.OPERATOR, Role.ADMIN
 EDITED = {"GET": Rule(VIEWER), "PUT": Rule(ADMIN, 428), "PATCH": Rule(ADMIN, 428), "DELETE": Rule(ADMIN, 428)}
 LISTED = {"GET": Rule(VIEWER), "POST": Rule(ADMIN, 400)}
 READ = {"GET": Rule(VIEWER)}
-GATEWAY_TABLES = ("uplinks", "wan-settings", "networks", "dhcp-reservations", "port-forwards", "lan-settings")
+GATEWAY_TABLES = (
+    "uplinks",
+    "wan-settings",
+    "networks",
+    "dhcp-reservations",
+    "port-forwards",
+    "lan-settings",
+    "remote-access",
+    "dynamic-dns",
+)
 LAN_FORMS = (
     *("set-up", "wan-settings", "connect", "branches/add", "tunnels/add", "links/{pk}"),
+    *(
+        "dynamic-dns",
+        "remote-access",
+        "remote-access/key",
+        "remote-access/devices",
+        "remote-access/devices/add",
+    ),
     "headquarters/add",
     "headquarters/{pk}",
     "uplinks/add",
@@ -250,6 +266,15 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/bgp-neighbours/{pk}/": EDITED,
     **{f"/api/v1/wan/{table}/": LISTED for table in (*GATEWAY_TABLES, "zone-policies")},
     **{f"/api/v1/wan/{table}/{{pk}}/": EDITED for table in (*GATEWAY_TABLES, "zone-policies")},
+    "/api/v1/wan/remote-access/{pk}/new-key/": {"POST": Rule(ADMIN, 204)},
+    **{
+        f"/api/v1/wan/{table}/": {**LISTED, "GET": Rule(ADMIN)}
+        for table in ("people-groups", "remote-devices")
+    },
+    "/api/v1/wan/people-groups/{pk}/": {**EDITED, "GET": Rule(ADMIN)},
+    "/api/v1/wan/remote-devices/{pk}/": {"GET": Rule(ADMIN), "DELETE": Rule(ADMIN, 204)},
+    "/api/v1/wan/remote-devices/{pk}/renew/": {"POST": Rule(ADMIN, 400)},  # its owner has no role
+    **{f"/api/v1/wan/direct-tunnels/{one}": READ for one in ("", "{pk}/")},
     "/api/v1/wan/lan-status/": {"GET": Rule(VIEWER, 404)},
     **{f"/api/v1/wan/uplink-status/{one}": READ for one in ("", "{pk}/")},
     "/api/v1/wan/gateways/{name}/troubleshoot/": {"GET": Rule(VIEWER, 404), "POST": Rule(OPERATOR, 404)},
@@ -315,7 +340,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/": READ,
     "/tokens/": {"GET": Rule(VIEWER), "POST": Rule(VIEWER)},
     "/tokens/{token_id}/revoke/": {"POST": Rule(VIEWER, 302)},
-    "/password/": {"GET": Rule(VIEWER), "POST": Rule(VIEWER)},
+    "/password/": {"GET": Rule(MEMBER), "POST": Rule(MEMBER)},
     "/audit/": {"GET": Rule(ADMIN)},
     "/config/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     **CHANGES,
@@ -356,6 +381,8 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/": READ,
     "/wan/sites/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/report/": READ,
+    "/wan/my-devices/": {"GET": Rule(MEMBER), "POST": Rule(MEMBER)},
+    "/wan/vpn-devices/{pk}/": {"GET": Rule(MEMBER, 404)},  # tests/unit/wan has those of the owner
     **{f"/wan/lan-hosts/{one}": READ for one in ("", "{pk}/")},
     "/wan/lan-hosts/{pk}/unblock/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/lan-hosts/{pk}/block/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
@@ -467,13 +494,21 @@ BY_SITE = {
     ),
     *(
         f"GET /api/v1/wan/{table}/{one}"
-        for table in ("standbys", "gateway-routing", "bgp-neighbours", "uplink-status", *GATEWAY_TABLES)
+        for table in (
+            "standbys",
+            "gateway-routing",
+            "bgp-neighbours",
+            "uplink-status",
+            "direct-tunnels",
+            *GATEWAY_TABLES,
+        )
         for one in ("", "{pk}/")
     ),
     *(f"{method} /api/v1/wan/failover-tests/" for method in ("GET", "POST")),
     *(f"{method} /api/v1/wan/failover-tests/{{pk}}/" for method in ("GET", "DELETE")),
     "GET /wan/gateways/{name}/routing/",
     "GET /api/v1/wan/lan-status/",
+    *("GET /wan/my-devices/", "POST /wan/my-devices/", "GET /wan/vpn-devices/{pk}/"),
     *(f"{method} /api/v1/wan/site-pairs/{{pk}}/troubleshoot/" for method in ("GET", "POST")),
     *(f"{method} /api/v1/wan/gateways/{{name}}/troubleshoot/" for method in ("GET", "POST")),
     "GET /wan/pairs/{name}/troubleshoot/",

@@ -105,7 +105,7 @@ async def _answers(server: WebServer, headers: dict[str, str]) -> dict[str, str]
 
 
 @pytest.mark.parametrize("kind", ["session", "active"])
-@pytest.mark.parametrize("role", list(Role))
+@pytest.mark.parametrize("role", [each for each in Role if each != Role.MEMBER])
 async def test_roles_follow_what_they_may(server: WebServer, kind: str, role: Role) -> None:
     headers = await in_database(_credentials, kind, role.value)
     expected = {
@@ -117,7 +117,8 @@ async def test_roles_follow_what_they_may(server: WebServer, kind: str, role: Ro
 
 @pytest.mark.parametrize(
     ("kind", "role", "code"),
-    [("session", None, 4403), ("active", None, 4403), ("expired", "admin", 4401), ("revoked", "admin", 4401),
+    [("session", "member", 4403), ("active", "member", 4403),
+     ("session", None, 4403), ("active", None, 4403), ("expired", "admin", 4401), ("revoked", "admin", 4401),
      ("unknown", "admin", 4401), ("none", None, 4401)],
 )  # fmt: skip
 async def test_the_rest_follows_nothing(server: WebServer, kind: str, role: str | None, code: int) -> None:

@@ -34,10 +34,13 @@ from apps.mptcp.models import (
     Verdict,
 )
 from apps.slices.services.lifecycle import slice_save
+from apps.wan.direct.portal.models import Shortcut
+from apps.wan.dynamic_dns.portal.models import DynamicDns
 from apps.wan.history.portal import models as history
 from apps.wan.internet.portal.models import WanSettings
 from apps.wan.lan.portal import models as lan
 from apps.wan.pairs.portal.models import Drill, MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
 from apps.wan.standby.portal.models import Standby
 from nfvportal.portal.accounts.access import RANK, Role
@@ -249,6 +252,26 @@ def _lan_things(gateway: Device) -> dict[str, Any]:
     }
 
 
+def _remote_things(gateway: Device) -> dict[str, Any]:
+    gateway.lan_networks.create(
+        name="remote", interface="nfvremote", address="10.240.0.1/20", zone="isolated"
+    )
+    access = RemoteAccess.objects.create(
+        gateway=gateway, endpoint="192.0.2.1", key_sealed=seal("A" * 43 + "=")
+    )
+    owner = User.objects.create(username="owner")
+    return {
+        "/api/v1/wan/remote-access/": access,
+        "/api/v1/wan/remote-devices/": access.devices.create(
+            owner=owner, name="laptop", address="10.240.0.2", key_number=0, issued_at=timezone.now()
+        ),
+        "/wan/vpn-devices/": Device(pk=0),
+        "/api/v1/wan/people-groups/": PeopleGroup.objects.create(name="staff"),
+        "/api/v1/wan/dynamic-dns/": DynamicDns.objects.create(gateway=gateway, name="vpn.example.com"),
+        "/api/v1/wan/direct-tunnels/": Shortcut.objects.create(a=gateway, b=Device.objects.get(name="gw-b")),
+    }
+
+
 def _slice_things() -> dict[str, Any]:
     fields = {"name": "fiber", "source": "branch", "destination": "hq", "template": "broadband"}
     return dict.fromkeys(("/api/v1/slices/", "/slices/"), slice_save(None, fields, None, may_wait=True))
@@ -352,15 +375,15 @@ def _may(role: str | None, rule: Rule) -> bool:
     return rule.role is None or (role is not None and RANK[Role(role)] >= RANK[rule.role])
 
 
-@pytest.mark.parametrize("role", [None, "viewer", "operator", "admin"])
-@pytest.mark.long(unless=["None", "viewer", "operator"])
+@pytest.mark.parametrize("role", [None, "member", "viewer", "operator", "admin"])
+@pytest.mark.long(unless=["None", "member", "viewer", "operator"])
 def test_sessions(role: str | None, address: Address) -> None:
     client = _with_token_of_its_own(session_client(role))
 
     def expected(path: str, method: str, rule: Rule) -> int:
         if _may(role, rule):
             return rule.status
-        return 401 if path == "/metrics" else 403
+        return 401 if path == "/metrics" else 302 if (role, path) == ("member", "/") else 403
 
     assert _answers(client, address, _guarded(REST | PAGES), expected) == {}
 

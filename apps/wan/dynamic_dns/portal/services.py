@@ -7,7 +7,7 @@ from typing import Any, Final
 from django.db import transaction
 
 from apps.wan.dynamic_dns.portal.models import DynamicDns
-from apps.wan.formats.remote_spec import NSUPDATE, parse_word
+from apps.wan.formats.remote_spec import NSUPDATE, parse_server, parse_word
 from apps.wan.lan.engine.values import parse_domain
 from apps.wan.routing.portal.services import gateway_check
 from apps.wan.standby.portal.services import with_standbys_mark
@@ -20,7 +20,6 @@ from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
 FIELDS: Final = ("name", "protocol", "server", "login", "address_url")
-_SERVER: Final = re.compile(r"[a-z0-9][a-z0-9.-]*(:\d{1,5})?")
 _BASE64: Final = re.compile("([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
 _REPORTED: Final = ("name", "uplink", "address", "error")
 
@@ -69,8 +68,7 @@ def _clean(row: DynamicDns) -> None:
         raise InvalidInputError("name", "must be a whole name, like vpn.example.com")
     if DynamicDns.objects.filter(name=row.name).exclude(pk=row.pk).exists():
         raise InvalidInputError("name", "another gateway keeps this name")
-    if not _SERVER.fullmatch(row.server):
-        raise InvalidInputError("server", "must be a host name or address, without https:// and a path")
+    parse_server("server", row.server)
     if not parse_word("address_url", row.address_url).startswith("https://"):
         raise InvalidInputError("address_url", "must begin with https://")
     parse_word("login", row.login)

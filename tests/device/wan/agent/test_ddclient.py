@@ -43,7 +43,7 @@ def provider(tmp_path, monkeypatch):
     with private_namespaces(), HTTPServer(("127.0.0.1", 0), Provider) as server:
         server.socket, server.updates = context.wrap_socket(server.socket, server_side=True), []
         threading.Thread(target=server.serve_forever, args=(0.05,)).start()
-        place = f"localhost:{server.server_port}"
+        place = f"127.0.0.1:{server.server_port}"
         yield (
             DynamicName("vpn.example.com", DYNDNS2, place, "office", PASSWORD, f"https://{place}/"),
             server.updates,

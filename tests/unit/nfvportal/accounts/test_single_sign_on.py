@@ -22,8 +22,13 @@ from django.test import Client
 from nfvportal.portal.accounts.access import Role, role_of
 from nfvportal.portal.accounts.services import api_token_authenticate, api_token_create
 from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.inventory.models import DeviceMark
+from tests.bed.laptops import downloaded
+from tests.support.form_pages import FormPage
 from tests.support.people import session_client
 from tests.support.web import user_make
+from tests.unit.wan.office import office_add, own_spec
+from tests.unit.wan.shop_lan import post
 
 pytestmark = [
     pytest.mark.django_db,
@@ -343,3 +348,23 @@ def test_secrets_are_sealed_and_changes_audited(secret: str) -> None:
 )
 def test_nobody_signs_up(path: str) -> None:
     assert Client().get(f"/{path}/").status_code == 404
+
+
+def test_a_member_adds_a_vpn_device_that_follows_the_providers_groups(provider: str, settings: Any) -> None:
+    settings.OIDC_DEFAULT_ROLE, admin, client = "member", session_client("admin"), Client()
+    office_add(admin, "paris", 11)
+    FormPage(admin, "/wan/gateways/paris-gw/remote-access/").save()
+    post(admin, "people-groups", name="sales", sso_group="Sales")
+    post(admin, "zone-policies", name="people", rules=["allow group:sales to network:lan"])
+    post(admin, "lan-settings", gateway="paris-gw", zone_policy="people")
+    _person(provider, groups=["Sales"])
+    _log_in(client)
+    assert client.get("/").headers["Location"] == "/wan/my-devices/"
+    assert "Address = 10.240.0.2/32" in downloaded(
+        client.post("/wan/my-devices/", {"name": "phone", "site": "paris-gw"}).text
+    )
+    assert own_spec().lan.people == {"group:sales": ("10.240.0.2/32",)}
+    _person(provider, groups=[])
+    DeviceMark.objects.all().delete()
+    _log_in(Client())
+    assert (own_spec().lan.people, DeviceMark.objects.exists()) == ({"group:sales": ()}, True)

@@ -90,6 +90,15 @@ FEWEST = {
     "wan.bgp_neighbours": {"gateway": "gw-b", "address": "10.2.0.9", "remote_as": 65001},
     "wan.dhcp_reservations": {**AT_SHOP, "mac": "02:00:00:00:00:07", "address": "10.11.1.7"},
     "wan.port_forwards": {**AT_SHOP, "name": "added", "ports": "8443", "target": "10.11.1.7"},
+    "wan.dynamic_dns": {
+        **AT_SHOP,
+        "name": "vpn.example.com",
+        "server": "example.net",
+        "login": "a",
+        "password": SECRET,
+    },
+    "wan.remote_access": {**AT_SHOP, "endpoint": "vpn.example.com"},
+    "wan.people_groups": {"name": "added"},
     "wan.zone_policies": {"name": "added"},
     "wan.lan_settings": {"gateway": "gw-b"},
     "chains.nf_types": {"slug": "added", "title": "New"},
@@ -113,6 +122,13 @@ FEWEST = {
     "cluster.clients": {"cluster": "shared", "name": "added"},
     "cluster.route_protections": {"cluster": "control"},
     "slices.slices": {"name": "added", "source": "branch", "destination": "hq", "guaranteed_bps": "1M"},
+}
+REMOTE_NETWORK = {"name": "remote", "interface": "nfvremote", "address": "10.240.0.1/20", "zone": "isolated"}
+# What must exist first.
+NEEDED = {
+    "wan.port_forwards": {"wan.site_pairs": [PAIR]},
+    "wan.dynamic_dns": {"wan.site_pairs": [PAIR]},
+    "wan.remote_access": {"wan.networks": [{**AT_SHOP, **REMOTE_NETWORK, "has_dhcp": False}]},
 }
 # What is typed differently into a section's form.
 TYPED = {
@@ -222,8 +238,8 @@ def test_every_kind_of_object_gets_the_same_defaults_by_each_entry_point(client,
     assert FEWEST.keys() == registry().config_sections.keys()
     for name, fields in FEWEST.items():
         with subtests.test(name), discarded():
-            if name == "wan.port_forwards":
-                apply({"wan.site_pairs": [PAIR]})
+            if name in NEEDED:
+                apply(NEEDED[name])
             section = section_named(name, User.objects.get())
             stored = {
                 way: created(section, partial(enter, client, name, fields), ALLOCATED.get(name, ()))

@@ -114,7 +114,7 @@ def test_settings_explain_every_section_and_hold_the_administration() -> None:
     security = {page.url.split("/")[-2] for page in groups["Firewall and security"]}
     assert security >= {"wan.zone_policies", "chains.rule_sets", "lists"}
     account = response.text.partition('class="user-menu"')[2].partition("</details>")[0]
-    assert re.findall(r'href="([^"]+)"', account) == ["/second-factor/", "/tokens/"]
+    assert re.findall(r'href="([^"]+)"', account) == ["/second-factor/", "/wan/my-devices/", "/tokens/"]
 
 
 def test_apps_group_only_their_own_sections() -> None:

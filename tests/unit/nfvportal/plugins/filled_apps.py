@@ -18,6 +18,8 @@ from apps.cluster.services.repairs import repair_allow
 from apps.mptcp.services.collectors import collector_set
 from apps.mptcp.services.sensors import sensor_set
 from apps.mptcp.services.webhooks import subscription_create
+from apps.wan.dynamic_dns.portal.models import DynamicDns
+from apps.wan.dynamic_dns.portal.services import dynamic_dns_save
 from apps.wan.internet.portal.models import GATEWAY_SETTINGS
 from apps.wan.lan.portal import models as lan
 from apps.wan.lan.portal.services import lan_save
@@ -25,6 +27,8 @@ from apps.wan.pairs.portal.branches import Uplink, branch_add
 from apps.wan.pairs.portal.headquarters import headquarters_add
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.services import Subnet, pair_fields_save, pair_save
+from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess
+from apps.wan.remote.portal.services import access_save, group_save
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
 from apps.wan.routing.portal.services import neighbour_save, routing_save
 from apps.wan.standby.portal.models import Standby
@@ -176,6 +180,23 @@ def lan_fill(actor):
         blocked_hosts=["02:00:00:00:00:66"],
         inbound_exceptions=["198.51.100.0/24"],
     )
+    add(
+        lan.LanNetwork,
+        name="remote",
+        interface="nfvremote",
+        address="10.240.0.1/20",
+        zone="isolated",
+        has_dhcp=False,
+    )
+    access_save(access=RemoteAccess(gateway=gateway), fields={"endpoint": "vpn.example.com"}, actor=actor)
+    group_save(group=PeopleGroup(), fields={"name": "staff", "sso_group": "Staff"}, actor=actor)
+    name = {
+        "name": "vpn.example.com",
+        "server": "example.net",
+        "login": "lyon",
+        "password": "of-the-provider",
+    }
+    dynamic_dns_save(row=DynamicDns(gateway=gateway), fields=name, actor=actor)
     gateway = first.gateway_b
     add(lan.LanSettings, has_resolver=False, name_servers=["10.2.0.53"], counts_usage=False)
     end = device_make("dc2", "dc2-gw", "wan.gateway", wan1=["203.0.113.6/30"]).interfaces.get()

@@ -85,6 +85,7 @@ def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
     actor = SystemActor("operator")
     secrets = {
         "SECRET_CHAINS_CHAINS__WEB_VPN__NFS__VPN__PARAMS__KEY": "demo key, not a secret",
+        "SECRET_WAN_DYNAMIC_DNS__LYON_GW__PASSWORD": "of-the-provider",
         "SECRET_CHAINS_CHAINS__SECURE__NFS__VPN__PARAMS__KEY": VPN_KEY,
         "SECRET_WAN_BGP_NEIGHBOURS__LYON_GW__10_7_1_2__PASSWORD_5D9C48": "md5 phrase",
     }
