@@ -3,6 +3,7 @@
 import pytest
 
 from tests.bed.faults import black_hole, dropped, portal_frozen
+from tests.bed.laptops import Laptop, access_set_up, device_add
 from tests.bed.network import Host, ip, on
 from tests.bed.offices import expose, headquarters_make, host_of, office_add, ordinary_nat, public
 from tests.bed.traffic import connects, exchange, probing, receive, session, transfer

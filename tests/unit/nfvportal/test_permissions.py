@@ -138,7 +138,7 @@ def address(pair: SitePair) -> Address:
         ),
         "/api/v1/wan/failovers/": failover_make(),
     }
-    ids |= _notices_things() | _lan_things(pair.gateway_a)
+    ids |= _notices_things() | _lan_things(pair.gateway_a) | _remote_things(pair.gateway_a)
     ids["/api/v1/config/runs/"] = ids["/config/runs/"]
     ids["/api/v1/netbox/sources/"] = ids["/config/netbox/"]
     ids["/sites/"] = ids["/api/v1/inventory/sites/"]

@@ -68,7 +68,7 @@ def shown(client):
 
 
 def marked():
-    return set(DeviceMark.objects.values_list("device__name", flat=True))
+    return {each.name for each in Device.objects.filter(pk__in=DeviceMark.objects.values("device_id"))}
 
 
 def review():

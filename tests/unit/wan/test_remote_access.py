@@ -100,7 +100,7 @@ def test_a_device_ends_with_its_owners_account(admin, ann, values):
     root, pk = session_client("admin", name="root", is_superuser=True), User.objects.get(username="ann").pk
     DeviceMark.objects.all().delete()
     FormPage(root, object_url("users", pk, **values if "delete" in values else {})).save(**values)
-    assert DeviceMark.objects.filter(device=device("paris-gw")).exists()
+    assert DeviceMark.objects.filter(device_id=device("paris-gw").pk).exists()
     assert admitted() == {31820: []}
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from django.conf import settings
 from django.contrib.auth.models import User
 from django.db.models import QuerySet
 from django.db.models.functions import Lower
@@ -85,3 +86,10 @@ class Groups(Section):
     def delete(self, row: PeopleGroup) -> None:
         """Delete with an audit entry."""
         group_delete(group=row, actor=self.actor)
+
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of a group at the provider that the portal cannot see."""
+        for each in (each for each in records if each.section == "wan.people_groups"):
+            if each.after.get("sso_group") and not settings.OIDC_ROLE_CLAIM:
+                yield f"Without the setting OIDC_ROLE_CLAIM, single sign-on adds nobody to {each.key[0]}."

@@ -351,20 +351,21 @@ def test_nobody_signs_up(path: str) -> None:
 
 
 def test_a_member_adds_a_vpn_device_that_follows_the_providers_groups(provider: str, settings: Any) -> None:
-    settings.OIDC_DEFAULT_ROLE, admin, client = "member", session_client("admin"), Client()
+    settings.OIDC_ROLE_CLAIM, settings.OIDC_ROLES = "groups", "Staff=member"
+    admin, client = session_client("admin"), Client()
     office_add(admin, "paris", 11)
     FormPage(admin, "/wan/gateways/paris-gw/remote-access/").save()
     post(admin, "people-groups", name="sales", sso_group="Sales")
     post(admin, "zone-policies", name="people", rules=["allow group:sales to network:lan"])
     post(admin, "lan-settings", gateway="paris-gw", zone_policy="people")
-    _person(provider, groups=["Sales"])
+    _person(provider, groups=["Staff", "Sales"])
     _log_in(client)
     assert client.get("/").headers["Location"] == "/wan/my-devices/"
     assert "Address = 10.240.0.2/32" in downloaded(
         client.post("/wan/my-devices/", {"name": "phone", "site": "paris-gw"}).text
     )
     assert own_spec().lan.people == {"group:sales": ("10.240.0.2/32",)}
-    _person(provider, groups=[])
+    _person(provider, groups=["Staff"])
     DeviceMark.objects.all().delete()
     _log_in(Client())
     assert (own_spec().lan.people, DeviceMark.objects.exists()) == ({"group:sales": ()}, True)

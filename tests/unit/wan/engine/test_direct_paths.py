@@ -7,19 +7,19 @@ from apps.wan.direct.engine.path_watch import PathWatch
 
 
 def usable_at(arrivals, until, peer_hears=True):
-    """Return the ticks of 10 ms at which a path is usable. Each probe has the number of its tick."""
-    watch, found = PathWatch(0.01, 3), []
+    """Return the ticks of 1/128 s at which a path is usable. Each probe has the number of its tick."""
+    watch, found = PathWatch(1 / 128, 3), []
     for tick in range(until):
         if tick in arrivals:
-            watch.take(tick / 100, tick, peer_hears=peer_hears)
-        watch.judge(tick / 100)
+            watch.take(tick / 128, tick, peer_hears=peer_hears)
+        watch.judge(tick / 128)
         found += [tick] * watch.is_usable
     return found
 
 
 def test_a_path_fails_after_three_lost_probes_and_returns_after_a_growing_hold_down():
     usable = usable_at(set(range(1000)) - {*range(100, 110), *range(400, 410)}, 1000)
-    assert usable == [*range(9, 103), *range(203, 403), *range(603, 1000)]
+    assert usable == [*range(9, 103), *range(231, 403), *range(659, 1000)]
 
 
 def test_a_path_that_works_one_way_is_not_used():
