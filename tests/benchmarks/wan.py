@@ -30,6 +30,7 @@ from tests.benchmarks.wan_classes import classes_rows
 from tests.benchmarks.wan_gigabit import gigabit_rows
 from tests.benchmarks.wan_internet import bufferbloat_rows, internet_rows
 from tests.benchmarks.wan_link_types import link_type_rows
+from tests.benchmarks.wan_peers import peer_rows
 from tests.benchmarks.wan_pipe import lines_rows
 from tests.benchmarks.wan_probing import probing_rows
 from tests.benchmarks.wan_proxy import proxy_rows
@@ -416,6 +417,7 @@ PARTS = {
     "replay": replay_rows,
     "cellular": cellular_rows,
     "tunnels": tunnel_rows,
+    "peers": peer_rows,
     "internet": internet_rows,
     "bufferbloat": bufferbloat_rows,
     "troubles": trouble_rows,

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.bed.direct import ROUTING, no_direct_path, wait_removed, wait_shown
 from tests.bed.faults import black_hole, dropped, portal_frozen
 from tests.bed.laptops import Laptop, access_set_up, device_add
 from tests.bed.network import Host, ip, on
@@ -11,7 +12,6 @@ from tests.support.form_pages import FormPage
 from tests.support.waiting import wait_until
 
 LYON, NICE = Host("lyon-host"), Host("nice-host")
-ROUTING = {"gateway": "paris-gw"}
 PROVIDERS = {f"{name}-isp{line}": f"192.168.{line}.2" for name in ("lyon", "nice") for line in (1, 2)}
 
 
@@ -43,15 +43,6 @@ def call(bed):
         yield
 
 
-def wait_shown(operator, state, words=""):
-    def is_shown():
-        return [(row["state"], words in row["message"]) for row in operator.rows("wan/direct-tunnels")] == [
-            (state, True)
-        ]
-
-    operator.wait(is_shown, f"the path is {state} {words}")
-
-
 def is_direct():
     """Whether both branches route into the direct tunnel."""
     ways = (("lyon", "nice"), ("nice", "lyon"))
@@ -63,11 +54,6 @@ def is_direct():
 
 def without_transit():
     return dropped("paris-gw", "inet", "forward", "")
-
-
-def no_direct_path():
-    ends = ", ".join(public(name, line) for name in ("lyon", "nice") for line in (1, 2))
-    return dropped("net", "ip", "forward", f"ip saddr {{ {ends} }} ip daddr {{ {ends} }}")
 
 
 def test_traffic_takes_the_direct_path_while_it_works_and_nothing_would_inspect_it(bed, operator, call):
@@ -107,13 +93,6 @@ def test_traffic_takes_the_direct_path_while_it_works_and_nothing_would_inspect_
         wait_shown(operator, "direct")
         assert connects("lyon-host", "nice-host", host_of("nice"), 24, 5)
         exchange(*ends)
-
-
-def wait_removed(operator):
-    wait_until(
-        lambda: "nfvdirect" not in ip("lyon-gw", "link") + ip("nice-gw", "link"), "the tunnel is removed"
-    )
-    assert operator.rows("wan/direct-tunnels") == []
 
 
 def test_nats_that_change_ports(bed, operator):

@@ -2,11 +2,12 @@
 
 import pytest
 
+from tests.bed.bind import NAME, SECRET, name_server_start
 from tests.bed.faults import black_hole
 from tests.bed.internet import WEB
 from tests.bed.laptops import Laptop, access_set_up, device_add, downloaded
 from tests.bed.network import Host, on, socket_of
-from tests.bed.offices import ZONE, host_of, public, wait_uplinks
+from tests.bed.offices import host_of, public, wait_uplinks
 from tests.bed.traffic import connects, exchange, passes, receive, seen_as, session, transfer
 from tests.support.foreign import missing_tool
 from tests.support.form_pages import FormPage
@@ -14,14 +15,7 @@ from tests.support.lan_clients import resolve
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.skipif(bool(missing_tool("wg-quick")), reason="wireguard-tools is not installed")
-GATEWAY, SERVER, NAME = "paris-gw", Host("paris-host"), f"vpn.{ZONE}"
-SECRET = "c2VjcmV0IG9mIHRoZSB0ZXN0LCBsb25nIGVub3VnaCE="
-NAMED = """
-options {{ directory "{folder}"; pid-file none; session-keyfile none; recursion no; dnssec-validation no; }};
-controls {{ }};
-key "office" {{ algorithm hmac-sha256; secret "{secret}"; }};
-zone "{zone}" {{ type primary; file "zone"; update-policy {{ grant office name {name}. A; }}; }};
-"""
+GATEWAY, SERVER = "paris-gw", Host("paris-host")
 
 
 def connect(operator, laptop, file):
@@ -93,16 +87,6 @@ def test_a_person_reaches_one_server_until_the_device_is_revoked(bed, operator):
     wait_until(lambda: not connects("bob", SERVER.name, server, 443, wait_s=2), "bob's device expires")
     assert device_of(operator, "bob")["state"] == "expired"
     assert operator.alarms() == []
-
-
-def name_server_start(bed):
-    folder = bed.agent_folder("named")
-    folder.mkdir(exist_ok=True)
-    for old in folder.glob("*.jnl"):
-        old.unlink()
-    (folder / "zone").write_text(f"$TTL 1\n@ SOA ns mail 1 60 60 60 1\n@ NS ns\nns A {WEB}\n")
-    (folder / "named.conf").write_text(NAMED.format(folder=folder, secret=SECRET, zone=ZONE, name=NAME))
-    bed.start("web", "named", "-g", "-4", "-n", "1", "-c", str(folder / "named.conf"))
 
 
 def published():
