@@ -21,7 +21,7 @@ def wait_removed(operator):
     wait_until(
         lambda: "nfvdirect" not in ip("lyon-gw", "link") + ip("nice-gw", "link"), "the tunnel is removed"
     )
-    assert operator.rows("wan/direct-tunnels") == []
+    operator.wait(lambda: not operator.rows("wan/direct-tunnels"), "the portal forgets it")
 
 
 def no_direct_path():

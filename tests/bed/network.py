@@ -44,7 +44,7 @@ LANS: Final = {
     "b1": ("10.11.1.1/24", "10.11.2.1/24"),
     "b2": ("10.12.1.1/24", "10.12.2.1/24"),
 }
-# wireguard-go refuses a tunnel whose name has a socket here, and a site's two gateways use the same names.
+# wireguard-go refuses a tunnel whose name has a socket here, and gateways use the same names.
 SOCKETS: Final = "/run/wireguard"
 WITH_OWN_SOCKETS: Final = f'mkdir -p "$0" && mount --bind "$0" {SOCKETS} && exec "$@"'
 # Its input ends with the bed, also if the test run is killed. Daemons outlive their agents on purpose.
@@ -168,7 +168,7 @@ def inside(name: str, *command: str) -> tuple[str, ...]:
     """Return the command that runs another one on a machine."""
     if name == HERE:
         return command
-    apart = ("sh", "-c", WITH_OWN_SOCKETS, f"{SOCKETS}/{name}") if "-gw" in name else ()
+    apart = ("sh", "-c", WITH_OWN_SOCKETS, f"{SOCKETS}/{name}") if "-gw" in name or name in SITES else ()
     return ("ip", "netns", "exec", name, *apart, *command)
 
 

@@ -44,6 +44,7 @@ def one_office(bed):
 
 def office_add(bed, name):
     """Add an office, enrol its gateway, and let its host take a lease."""
+    _cable_office(name)
     lines = {"uplinks-0": ["wan1", "wan2"], "uplinks-3": ["", ""]}
     lines |= {"uplinks-1": list(DOWNLOAD_MBPS.values()), "uplinks-2": list(UPLOAD_MBPS.values())}
     lan = {"interface": "lan0", "address": f"10.{OFFICES[name]}.1.1/24"}
@@ -88,6 +89,7 @@ def headquarters_make(bed):
         operator.submit(path, **rates, public_address=public("paris", line))
     endpoint = operator.row("inventory/interfaces", {"device": "paris-gw", "name": "wan1"})["id"]
     operator.submit("/wan/gateways/paris-gw/branches/add/", branch="lyon-gw", endpoint=endpoint)
+    _cable_office("nice")
     branch = {"headquarters": "paris-gw", "internet_end": "wan1", "internet_links": "wan1 50"}
     branch |= dict.fromkeys(UNBONDED, "on")  # as the form preselects them
     bed.enrol("nice-gw", operator.add_site(name="nice", interface="lan0", address="10.13.1.1/24", **branch))
@@ -122,13 +124,16 @@ def _cable(bed):
     for each in (NAME_SERVER, *INTERNET_TARGETS):
         ip("net", f"address add {each}/32 dev lo")
     attach("web", "eth0", f"{WEB}/30", "net", "web", "192.0.2.5")
-    for name in OFFICES:
-        add_machines(f"{name}-gw", f"{name}-host")
-        wire(f"{name}-gw", "lan0", f"{name}-host", "eth0")
-        for line in (1, 2):
-            _add_provider(name, line)
     options = f"--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --address=/www.example/{WEB}"
     bed.start("net", "dnsmasq", *options.split(), f"--server=/{ZONE}/{WEB}")
+
+
+def _cable_office(name):
+    """A scenario removes these machines with their agents."""
+    add_machines(f"{name}-gw", f"{name}-host")
+    wire(f"{name}-gw", "lan0", f"{name}-host", "eth0")
+    for line in (1, 2):
+        _add_provider(name, line)
 
 
 def _add_provider(name, line):

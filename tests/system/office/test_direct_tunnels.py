@@ -17,15 +17,12 @@ PROVIDERS = {f"{name}-isp{line}": f"192.168.{line}.2" for name in ("lyon", "nice
 
 @pytest.fixture(scope="module", autouse=True)
 def branches(file_bed):
-    for each in PROVIDERS:
-        ordinary_nat(each)
     office_add(file_bed, "lyon")
     headquarters_make(file_bed)
+    for each in PROVIDERS:
+        ordinary_nat(each)
     for name in ("lyon", "nice"):  # a busy test machine stalls for longer than the default 30 ms
         file_bed.operator.change_pair(name, probe_interval_ms=100, probe_multiplier=10, hold_max_s=2)
-    yield
-    for each, own in PROVIDERS.items():
-        expose(each, own)
 
 
 def calling():

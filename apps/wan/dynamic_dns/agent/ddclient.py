@@ -49,7 +49,10 @@ class Ddclient:
         replace_text(self._key, key if name.protocol == NSUPDATE else "")
         replace_text(self._config, self._settings(name, address))
         group = "setpriv", f"--regid={GROUP_ID}", "--clear-groups"
-        options = "-daemon=0", "-foreground", "-file", str(self._config), "-cache", str(self._cache)
+        options = ["-daemon=0", "-foreground", "-file", str(self._config), "-cache", str(self._cache)]
+        if name.protocol == NSUPDATE:
+            # In the file, ddclient 3.10 checks these by the limits of a random protocol, and may raise the TTL.
+            options += ["-host", name.name, "-options", f"ttl={TTL_S},zone={name.name.partition('.')[2]}"]
         # It reports most failures only in words, on either stream.
         output = run_program(
             "sh", "-c", '"$@" 2>&1 || true', "sh", *group, "ddclient", *options, timeout_s=4 * TIMEOUT_S
@@ -73,8 +76,7 @@ class Ddclient:
         values = {"use": "ip", "ip": address} if address else {"use": "web", "web": name.address_url}
         values |= {"ssl": "yes", "timeout": str(TIMEOUT_S), "min-interval": "0", "protocol": name.protocol}
         if name.protocol == NSUPDATE:
-            zone = name.name.partition(".")[2]
-            values |= {"login": "nsupdate", "password": str(self._key), "zone": zone, "ttl": str(TTL_S)}
+            values |= {"login": "nsupdate", "password": str(self._key)}
         else:
             values |= {"login": name.login, "password": name.password}
         lines = (f"{key}='{value}'" for key, value in (values | {"server": name.server}).items())

@@ -1,5 +1,6 @@
 """The real ddclient, against a provider of dyndns2 on loopback."""
 
+import os
 import ssl
 import threading
 from base64 import b64encode
@@ -9,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from apps.wan.dynamic_dns.agent.ddclient import Ddclient
-from apps.wan.formats.remote_spec import DYNDNS2, DynamicName
+from apps.wan.formats.remote_spec import DYNDNS2, NSUPDATE, DynamicName
 from tests.bed.network import private_namespaces
 from tests.support.external_servers import certificates_write
 from tests.support.foreign import missing_tool
@@ -73,3 +74,16 @@ def test_the_password_goes_only_to_a_certified_server(provider, tmp_path, monkey
     with pytest.raises(OSError, match="connect"):
         Ddclient(tmp_path).update(provider[0], "192.0.2.1")
     assert provider[1] == []
+
+
+def test_nsupdate_gets_the_short_ttl_whatever_perls_hash_order(tmp_path, monkeypatch):
+    (tmp_path / "nsupdate").write_text(f"#!/bin/sh\ncat >> {tmp_path}/sent\n")
+    (tmp_path / "nsupdate").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    name = DynamicName("vpn.example.com", NSUPDATE, "127.0.0.1:5353", "office", "c2VjcmV0")
+    with private_namespaces():
+        for seed in range(1, 13):
+            monkeypatch.setenv("PERL_HASH_SEED", str(seed))
+            Ddclient(tmp_path).update(name, f"192.0.2.{seed}")
+    sent = (tmp_path / "sent").read_text()
+    assert sent.count("server 127.0.0.1 5353\nzone example.com.\n") == sent.count(" 10 A 192.0.2.") == 12
