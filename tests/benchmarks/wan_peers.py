@@ -239,12 +239,15 @@ def _direct_rows(bed: Bed, count: int) -> list[Row]:
             r"dev (\S+)", ip("lyon-gw", f"route get {host_of('paris')} from {host_of('lyon')} iif lan0")
         )[1]
         found["link"].append(gap_ms(cut("lyon-gw", used), "lyon", "paris"))
+    detour_ms = (
+        median(found["before"]) - median(found["after"])
+    ) / 2  # the first packet arrives that much later
     return [
         series("rtt_through_headquarters", found["before"], "ms"),
         series("rtt_direct", found["after"], "ms"),
         series("direct_after_first_packet", found["time"], "s", DIRECT_GOAL_S),
         series("link_gap", found["link"], "ms"),
-        series("direct_gap", found["direct"], "ms", round(1.1 * median(found["link"]))),
+        series("direct_gap", found["direct"], "ms", round(1.1 * (median(found["link"]) + detour_ms))),
     ]
 
 

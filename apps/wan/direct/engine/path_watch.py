@@ -37,7 +37,7 @@ class PathWatch:
     @property
     def deadline_s(self) -> float:
         """When it fails without another probe."""
-        return self.heard_s + self.interval_s * (self.multiplier + 0.5)
+        return self.heard_s + self.interval_s * self.multiplier
 
     def take(self, now_s: float, sequence: int, *, peer_hears: bool) -> None:
         """Take a probe. A much lower number than the last is from a restarted peer."""

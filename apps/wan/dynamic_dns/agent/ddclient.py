@@ -74,7 +74,8 @@ class Ddclient:
 
     def _settings(self, name: DynamicName, address: str) -> str:
         values = {"use": "ip", "ip": address} if address else {"use": "web", "web": name.address_url}
-        values |= {"ssl": "yes", "timeout": str(TIMEOUT_S), "min-interval": "0", "protocol": name.protocol}
+        values |= {"ssl": "yes", "timeout": str(TIMEOUT_S), "protocol": name.protocol}
+        values |= dict.fromkeys(("min-interval", "min-error-interval"), "0")  # the caller paces the attempts
         if name.protocol == NSUPDATE:
             values |= {"login": "nsupdate", "password": str(self._key)}
         else:

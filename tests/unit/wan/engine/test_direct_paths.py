@@ -19,7 +19,7 @@ def usable_at(arrivals, until, peer_hears=True):
 
 def test_a_path_fails_after_three_lost_probes_and_returns_after_a_growing_hold_down():
     usable = usable_at(set(range(1000)) - {*range(100, 110), *range(400, 410)}, 1000)
-    assert usable == [*range(9, 103), *range(231, 403), *range(659, 1000)]
+    assert usable == [*range(9, 102), *range(230, 402), *range(658, 1000)]
 
 
 def test_a_path_that_works_one_way_is_not_used():
