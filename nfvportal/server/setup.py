@@ -52,6 +52,7 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "keepalived": ("keepalived", "standby gateways are not tested"),
     "conntrackd": ("conntrackd", "connections are not tested through a takeover"),
     "bird": ("bird2", "BGP on gateways is not tested"),
+    "charon-systemd": ("charon-systemd", "IPsec peers are not tested"),
     "dnsmasq": ("dnsmasq-base", "DHCP on gateways is not tested"),
     "unbound": ("unbound", "names that are blocked behind a CNAME are not tested"),
     "chromium": ("chromium", "ECH is not tested: the headless shell lacks the browser's own resolver"),
@@ -83,6 +84,8 @@ VM_TOOLS = {
 # Program -> Debian package. They are unpacked into the virtual environment: Debian 12 has Suricata only in its
 # backports, and installing it would change the system's package sources and start a service.
 UNPACKED_TOOLS = {"suricata": "suricata", "ndpiReader": "libndpi-bin"}
+# Package -> those that it needs here, but does not depend on.
+PLUGINS = {"charon-systemd": ["libstrongswan-standard-plugins", "libcharon-extra-plugins"]}
 # Package -> its service, which we do not want: tests start programs of their own.
 SERVICES_OFF = {
     "openvswitch-switch": "openvswitch-switch",
@@ -90,6 +93,7 @@ SERVICES_OFF = {
     "keepalived": "keepalived",
     "conntrackd": "conntrackd",
     "bird2": "bird",
+    "charon-systemd": "strongswan",
     "unbound": "unbound",
     "location": "location-update.timer",
     "postgresql": "postgresql",
@@ -183,6 +187,7 @@ def apt_install(packages: list[str]) -> None:
     if not _apt_lists_updated:
         run(["apt-get", "update", "-q"], "apt-get update", "Is a package mirror reachable?", env)
         _apt_lists_updated = True
+    packages = [each for package in packages for each in (package, *PLUGINS.get(package, ()))]
     names = " ".join(packages)
     command = ["apt-get", "install", "-y", "-q", "--no-install-recommends", *packages]
     services = [SERVICES_OFF[package] for package in packages if package in SERVICES_OFF]
@@ -191,6 +196,8 @@ def apt_install(packages: list[str]) -> None:
     for service in services:
         # Nor at the next start of the machine; works with and without systemd.
         subprocess.run(["update-rc.d", service, "disable"], check=False, capture_output=True)
+        if shutil.which("systemctl"):  # for a service without an init script
+            subprocess.run(["systemctl", "disable", service], check=False, capture_output=True)
 
 
 def want_packages(packages: list[str], without_them: str) -> None:
