@@ -18,13 +18,11 @@ from apps.wan.lan.engine.values import is_proxy_subnet
 from apps.wan.routing.agent.bird import (
     FALLBACK_ROUTER_ID,
     MAX_FILTERED_LISTED,
-    Bird,
-    LearnedRoute,
     Peering,
-    Session,
     configuration,
     session_name,
 )
+from apps.wan.shared.agent.bird import Bird, LearnedRoute, Session
 from apps.wan.shared.engine.addresses import of_version
 from nfvportal.agent.role import end_task
 from nfvportal.datapath.linux.commands import ProgramMissingError

@@ -1,24 +1,17 @@
-"""The gateway's own instance of BIRD 2: its configuration and its control socket.
+"""The configuration of the gateway's own instance of BIRD 2 for the LAN's routers.
 
 It only speaks BGP. It has no kernel protocol and binds to single addresses, so it leaves other routing daemons alone.
 """
 
 import re
-import socket
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from ipaddress import ip_network
-from pathlib import Path
 from typing import Final
 
 from apps.wan.formats.gateway_spec import Neighbour
 from apps.wan.shared.engine.addresses import EVERYWHERE, of_version, version_of
 from apps.wan.shared.engine.site_prefixes import MIN_LENGTH, PRIVATE
-from nfvportal.datapath.linux.commands import find_program
-from nfvportal.datapath.linux.daemons import Daemon
 
-COMMAND: Final = "{program} -c {{}}.conf -P {{}}.pid -s {{}}.ctl"
-TIMEOUT_S: Final = 2.0
 MAX_FILTERED_LISTED: Final = 100
 # BIRD keeps rejected routes so that they can be listed, and only the receive limit counts those.
 MAX_RECEIVED: Final = 10_000
@@ -49,7 +42,6 @@ protocol bgp {name} {{
     next hop self;
   }};
 }}"""
-_ROUTE: Final = re.compile(r"^(\S+/\d+)? +\w+ \[(\w+) .*(?:\n\s+via (\S+) on (\S+))?", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,26 +51,6 @@ class Peering:
     neighbour: Neighbour
     local: str
     router_id: str
-
-
-@dataclass(frozen=True, slots=True)
-class LearnedRoute:
-    """A route from the BIRD protocol ``session``; ``via`` is empty if it has no usable next hop."""
-
-    prefix: str
-    session: str
-    via: str
-    interface: str
-
-
-@dataclass(frozen=True, slots=True)
-class Session:
-    """The state of a BGP session. ``revision`` changes whenever its routes do."""
-
-    is_established: bool
-    error: str
-    filtered_count: int
-    revision: str
 
 
 def session_name(address: str) -> str:
@@ -126,66 +98,3 @@ def _demotions(neighbour: Neighbour, most: int) -> Iterator[str]:
         is_internal = neighbour.local_as == neighbour.remote_as
         does = f"bgp_local_pref = {100 - step}" if is_internal else f"bgp_path.prepend({neighbour.local_as})"
         yield f"if defined(demotion) && demotion >= {step} then {does};"
-
-
-class Bird:
-    """Runs and queries BIRD. All calls block, and raise ``OSError`` if it is missing or does not respond."""
-
-    def __init__(self, state_dir: Path) -> None:
-        self._folder = state_dir
-
-    def ensure(self, text: str) -> None:
-        """Run it with a configuration, keeping the sessions that do not change; stop it if that is empty."""
-        command = COMMAND.format(program=find_program("bird")) if text else "bird"
-        path = self._folder / "bird2.conf"
-        if text and not path.exists():
-            path.touch(mode=0o600)  # it may hold passwords
-        Daemon("bird2", self._folder, command, can_reload=True).reconcile(text)
-
-    def sessions(self) -> dict[str, Session]:
-        """Return the BGP sessions by name."""
-        return {
-            block.split()[0]: Session(
-                is_established=_value("BGP state: +(.*)", block) == "Established",
-                error=_value("Last error: +(.*)", block),
-                filtered_count=int(_value(r"(\d+) filtered", block) or 0),
-                revision=" ".join(re.findall("^lan_.*|Import (?:updates|withdraws):.*", block)),
-            )
-            for block in re.split(r"\n(?=\S)", self.query("show protocols all"))
-            if block.startswith("lan_")
-        }
-
-    def routes(self) -> list[LearnedRoute]:
-        """Return the routes that passed the import filters, the best one of each prefix first."""
-        return list(_routes(self.query("show route where source = RTS_BGP")))
-
-    def filtered(self, session: str) -> list[str]:
-        """Return the prefixes that a session's import filter rejected."""
-        return [route.prefix for route in _routes(self.query(f"show route filtered protocol {session}"))]
-
-    def query(self, command: str) -> str:
-        """Return the output of a command, without the reply codes."""
-        with socket.socket(socket.AF_UNIX) as control, control.makefile(errors="replace") as replies:
-            control.settimeout(TIMEOUT_S)
-            control.connect(str(self._folder / "bird2.ctl"))
-            replies.readline()  # the greeting
-            control.sendall(f"{command}\n".encode())
-            lines: list[str] = []
-            for line in replies:
-                if line.startswith(("8", "9")):
-                    raise OSError(f"BIRD rejected `{command}`: {line[5:].strip()}")
-                if re.match(r"\d{4} ", line):
-                    return "".join(lines)
-                lines.append(line[1:] if line.startswith(" ") else line[5:])
-        raise OSError("BIRD closed its control socket")
-
-
-def _routes(text: str) -> Iterator[LearnedRoute]:
-    prefix = ""
-    for named, session, via, interface in _ROUTE.findall(text):
-        prefix = str(ip_network(named)) if named else prefix  # only the first route of a prefix names it
-        yield LearnedRoute(prefix, session, via, interface)
-
-
-def _value(pattern: str, text: str) -> str:
-    return found[1].strip() if (found := re.search(pattern, text)) else ""

@@ -15,7 +15,8 @@ from apps.wan.formats.gateway_spec import Neighbour, parse_pair_spec
 from apps.wan.pairs.agent.links.rerouter import Rerouter
 from apps.wan.pairs.engine.map_planner import Move
 from apps.wan.routing.agent.bgp import NOT_CONNECTED, Bgp
-from apps.wan.routing.agent.bird import MAX_RECEIVED, Bird
+from apps.wan.routing.agent.bird import MAX_RECEIVED
+from apps.wan.shared.agent.bird import Bird
 from nfvportal.datapath.linux import detached
 from tests.bed.network import HERE, add_machines, inside, on, wire
 from tests.device.in_namespace import in_namespace, ip, ip_json
