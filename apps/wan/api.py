@@ -6,6 +6,7 @@ from rest_framework.routers import SimpleRouter
 from apps.wan.diagnostics.portal.api import GatewayTroubleshootView, TroubleshootView
 from apps.wan.history.portal import api as history
 from apps.wan.internet.portal.api import WanSettingsViewSet
+from apps.wan.ipsec.portal.api import IpsecPeerViewSet
 from apps.wan.lan.portal import api as lan
 from apps.wan.pairs.portal import api as views
 from apps.wan.routing.portal import api as routing
@@ -23,6 +24,7 @@ router.register("failovers", views.FailoverViewSet, basename="failover")
 router.register("standbys", views.StandbyViewSet, basename="standby")
 router.register("gateway-routing", routing.GatewayRoutingViewSet, basename="gateway-routing")
 router.register("bgp-neighbours", routing.BgpNeighbourViewSet, basename="bgp-neighbour")
+router.register("ipsec-peers", IpsecPeerViewSet, basename="ipsec-peer")
 router.register("networks", lan.LanNetworkViewSet, basename="lan-network")
 router.register("dhcp-reservations", lan.DhcpReservationViewSet, basename="dhcp-reservation")
 router.register("port-forwards", lan.PortForwardViewSet, basename="port-forward")

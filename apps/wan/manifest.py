@@ -38,6 +38,7 @@ FEATURES = {
     "reservations": ["engine", "agent"],
     "bonding": ["engine", "agent", "settings"],
     "routing": ["engine", "agent"],
+    "ipsec": ["engine", "agent"],
     "lan": ["engine", "agent"],
     "firewall": ["agent"],
     "forwards": ["agent"],
@@ -121,7 +122,7 @@ MANIFEST = AppManifest(
             "apps.wan.gateway.agent.role:Gateway",
             spec="apps.wan.gateway.portal.specs:gateway_spec",
             summary="apps.wan.gateway.portal.specs:gateway_words",
-            revoke="apps.wan.pairs.portal.tunnels:gateway_revoke",
+            revoke="apps.wan.gateway.portal.revocation:gateway_revoke",
             bulk_spec="apps.wan.gateway.portal.specs:gateway_specs",
             samples_task="wan.ingest_gateway_samples",
             samples_owner=GATEWAY_SAMPLES,
@@ -133,6 +134,7 @@ MANIFEST = AppManifest(
                 "wg": "wireguard-tools",
                 "wireguard-go": "wireguard-go",
                 "bird": "bird2",
+                "charon-systemd": "charon-systemd",
                 "keepalived": "keepalived",
                 "conntrackd": "conntrackd",
                 "openssl": "openssl",
@@ -143,7 +145,8 @@ MANIFEST = AppManifest(
             description="Router of a site: Internet access with failover, LAN, firewall and SD-WAN tunnels.",
             requires="`wireguard-tools` for tunnels, and `wireguard-go` if the kernel has no WireGuard. "
             "Optional: `keepalived`, `openssl` and `conntrackd` for a standby, `dnsmasq-base` for LAN networks, "
-            "`unbound` for web filters, `bird2` for BGP, kernel MPTCP and "
+            "`unbound` for web filters, `bird2` for BGP, "
+            "`charon-systemd` and `libstrongswan-standard-plugins` for IPsec peers, kernel MPTCP and "
             "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
         ),
         "wan.host": AgentRole(
@@ -357,6 +360,15 @@ MANIFEST = AppManifest(
             description="A gateway has no BGP session with a LAN router, so that router's prefixes are withdrawn. "
             "The message names the last error.",
         ),
+        "wan.ipsec_down": AlarmKind(
+            "IPsec tunnel down",
+            "warning",
+            30,
+            30,
+            "/wan/ipsec-peers/{peer}/",
+            description="A tunnel to an IPsec peer is down, or carries only some of its networks. "
+            "The message names the cause.",
+        ),
         "wan.proxy_off": AlarmKind(
             "TCP proxy not working",
             "warning",
@@ -490,6 +502,7 @@ MANIFEST = AppManifest(
             "wan.standby_gateways",
             "wan.gateway_routing",
             "wan.bgp_neighbours",
+            "wan.ipsec_peers",
         ],
     },
     config_sections={
@@ -500,6 +513,7 @@ MANIFEST = AppManifest(
         "wan.standby_gateways": "apps.wan.pairs.portal.config:StandbyGateways",
         "wan.gateway_routing": "apps.wan.routing.portal.config:RoutingSettings",
         "wan.bgp_neighbours": "apps.wan.routing.portal.config:BgpNeighbours",
+        "wan.ipsec_peers": "apps.wan.ipsec.portal.config:IpsecPeers",
         "wan.dhcp_reservations": "apps.wan.lan.portal.config:DhcpReservations",
         "wan.port_forwards": "apps.wan.lan.portal.config:PortForwards",
         "wan.zone_policies": "apps.wan.lan.portal.config:ZonePolicies",
@@ -526,6 +540,7 @@ MANIFEST = AppManifest(
                 "wan.Standby",
                 "wan.GatewayRouting",
                 "wan.BgpNeighbour",
+                "wan.IpsecPeer",
                 "wan.Reservation",
                 "wan.LanNetwork",
                 "wan.DhcpReservation",

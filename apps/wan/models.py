@@ -4,6 +4,7 @@ import apps.wan.bonding.portal.models
 import apps.wan.diagnostics.portal.models
 import apps.wan.history.portal.models
 import apps.wan.internet.portal.models
+import apps.wan.ipsec.portal.models
 import apps.wan.lan.portal.models
 import apps.wan.pairs.portal.models
 import apps.wan.reservations.portal.models

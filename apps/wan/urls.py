@@ -6,6 +6,7 @@ from apps.wan.diagnostics.portal import views as tools
 from apps.wan.gateway.portal import form_pages as lan
 from apps.wan.gateway.portal import moved
 from apps.wan.history.portal import report_views as report
+from apps.wan.ipsec.portal import views as ipsec
 from apps.wan.lan.portal import host_views as lan_hosts
 from apps.wan.pairs.portal import views as pairs
 from apps.wan.standby.portal import views as standby
@@ -15,6 +16,7 @@ urlpatterns = [
     path("sites/add/", pairs.site_add, name="wan-site-add"),
     path("report/", report.report, name="wan-report-page"),
     path("hosts/<str:name>/", pairs.host_settings_page, name="wan-host-settings"),
+    path("ipsec-peers/<int:pk>/", ipsec.peer, name="wan-ipsec-peer"),
     path("lan-hosts/", lan_hosts.host_list, name="wan-lan-hosts"),
     path("lan-hosts/<int:pk>/", lan_hosts.host, name="wan-lan-host"),
     path("lan-hosts/<int:pk>/block/", lan_hosts.host_block, name="wan-lan-host-block"),

@@ -7,6 +7,8 @@ from typing import Final
 from nfvportal.agent.environment import CURRENT, NEEDS_ENSUREPIP
 from nfvportal.plugins.manifest import AgentRole
 
+# Of a package whose service is not named after its program, and which only recommends its ciphers.
+_SERVICE_AND_PLUGINS: Final = {"charon-systemd": ("strongswan", "libstrongswan-standard-plugins")}
 _FUNCTIONS: Final = r"""fail() { echo "$*" >&2; exit 1; }
 # Standard input may be this script: no command may read it.
 apt_try() {
@@ -32,13 +34,14 @@ command -v python3 >/dev/null || missing="$missing python3"
 python=$(command -v python3)
 "$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "Python 3.11 or newer is required."
 mkdir -p -m 700 "$folder"
-# program NAME PACKAGE: the script continues without it, and the portal reports it once a feature needs it.
+# program NAME PACKAGE [SERVICE PLUGINS]
+# The script continues without it, and the portal reports it once a feature needs it.
 program() {
     command -v "$1" >/dev/null && return
     [ "$(dpkg-query -Wf '${db:Status-Status}' "$2" 2>/dev/null)" != installed ] || return 0
-    (apt_install "$2") || return 0
+    (apt_install "$2" ${4-}) || return 0
     # The agent starts its own instance.
-    systemctl disable --now "$1" </dev/null >/dev/null 2>&1 || true
+    systemctl disable --now "${3-$1}" </dev/null >/dev/null 2>&1 || true
 }
 """
 _LIBRARY_FUNCTIONS: Final = rf"""environment() {{
@@ -66,7 +69,9 @@ need() {{
 def program_script(roles: Sequence[AgentRole]) -> str:
     """Return the commands for programs. They need ``$folder``, the agent's folder, and set ``$python``."""
     return _FUNCTIONS + _lines(
-        f"program {name} {deb}" for role in roles for name, deb in role.programs.items()
+        " ".join(("program", name, deb, *_SERVICE_AND_PLUGINS.get(deb, ())))
+        for role in roles
+        for name, deb in role.programs.items()
     )
 
 

@@ -101,6 +101,18 @@ EVENTS: Final = {
         },
         owner=Owner(["wan.gateway"]),
     ),
+    "wan.ipsec_up": EventType(
+        "IPsec tunnel up",
+        "The IPsec tunnel of {device} to {subject} at {address} is up.",
+        data={"address": Field("string", "The peer's address.")},
+        owner=PORTAL,
+    ),
+    "wan.ipsec_down": EventType(
+        "IPsec tunnel down",
+        "The IPsec tunnel of {device} to {subject} at {address} is down.",
+        data={"address": Field("string", "The peer's address.")},
+        owner=PORTAL,
+    ),
     "wan.gateway_took_over": EventType(
         "Gateway takeover",
         "{subject} took over from {former}.",

@@ -17,6 +17,7 @@ SITE_PARTS: Final = (
     _part("WAN", "uplinks.portal.views:uplinks", 205),
     _part("WAN", "internet.portal.views:internet", 207),
     _part("WAN", "gateway.portal.wan_tab:connections", 210),
+    _part("WAN", "ipsec.portal.views:peers", 214),
     _part("WAN", "pairs.portal.pair_choice:choice", 220),
     _part("WAN", "gateway.portal.wan_tab:pair_details", 230),
     _part("LAN", "lan.portal.views:networks", 310),

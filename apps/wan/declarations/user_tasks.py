@@ -19,6 +19,7 @@ TASKS = (
         ADMIN,
     ),
     _on_tab("wan", "Connect two sites", "tunnel VPN branch headquarters disconnect", ADMIN),
+    _on_tab("wan", "Add an IPsec peer", "new IKEv2 strongSwan partner firewall cloud VPC AWS Azure", ADMIN),
     Task("Find a host", "/wan/lan-hosts/", "client DHCP lease IP MAC address usage", by_site=True),
     Task("Block a host", "/wan/lan-hosts/", "unblock client device MAC address quarantine", ADMIN),
     Task("See the availability report", "/wan/report/", "SLA uptime monthly provider outages", by_site=True),

@@ -13,6 +13,7 @@ from typing import Annotated, Any, Final
 
 from apps.wan.diagnostics.engine.diagnosis import parse_host
 from apps.wan.formats.firewall_spec import DEFAULT_FIREWALL, FirewallSpec
+from apps.wan.formats.ipsec_spec import MAX_PEERS, IpsecPeer
 from apps.wan.formats.lan_spec import NO_LAN, LanSpec
 from apps.wan.formats.pair_spec import (
     MAX_CLASSES,
@@ -177,6 +178,7 @@ class GatewaySettings(InternetOptions, UplinkOptions):
     lan: Annotated[LanSpec, record(LanSpec), OMIT] = NO_LAN
     firewall: Annotated[FirewallSpec, record(FirewallSpec), OMIT] = DEFAULT_FIREWALL
     uplinks: Annotated[tuple[UplinkSpec, ...], items(record(UplinkSpec), 0, MAX_UPLINKS), OMIT] = ()
+    ipsec_peers: Annotated[tuple[IpsecPeer, ...], items(record(IpsecPeer), 0, MAX_PEERS), OMIT] = ()
     internet: Annotated[InternetPolicy | None, record(InternetPolicy), OMIT] = None
     classes: Annotated[tuple[QueuedClass, ...], items(record(QueuedClass), 0, MAX_CLASSES), OMIT] = ()
     targets: Annotated[tuple[str, ...], parse_targets, OMIT] = ()

@@ -140,6 +140,8 @@ class Expressions:
                 self.require_family(body.get("family"))
                 self._require(bool(self._state.next_hop))
                 return _number(self._state.next_hop)
+            case "rt" if body["key"] == "ipsec":
+                return 0  # a trace ends at the tunnel's interface, and knows no IPsec policies
             case "socket" if body["key"] == "transparent":
                 self._require(self._state.is_intercepted)
                 return 1

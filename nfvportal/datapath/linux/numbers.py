@@ -48,6 +48,7 @@ STEERING_PROTOCOL: Final = _one("Tunnels, QoS steering, reservations and the TCP
 PROTECTION_PROTOCOL: Final = _one("Route protection", "protocol", 202)
 PUBLIC_ADDRESS_PROTOCOL: Final = _one("Public addresses of chains", "protocol", 203)
 LAN_PROTOCOL: Final = _one("LAN routes during an address overlap", "protocol", 204)
+IPSEC_PROTOCOL: Final = _one("IPsec peers", "protocol", 206)
 INTERNET_PROTOCOL: Final = _one("Internet access", "protocol", 207)
 BGP_PROTOCOL: Final = _one("BGP", "protocol", 209)
 PORTAL_PROTOCOL: Final = _one("Routes to the portal", "protocol", 219)
@@ -61,6 +62,8 @@ RESERVATION_MARKS: Final = _marked_tables("Reservations", 0x4D000000, 1 << 21)
 ROUTED_RESERVATION_MARK: Final = _one("Reservations, after routing", "mark", 0x4D200000)
 PORTAL_TABLES: Final = _block("Routes to the portal", "table", 0x4E400000, 1 << 17)
 LAN_TABLE: Final = _one("LAN routes during an address overlap", "table", 0x4E420000)
+IPSEC_TABLE: Final = _one("IPsec peers", "table", 0x4E420100)
+IPSEC_USERSPACE_TABLE: Final = _one("IPsec peers: unused routes of userspace ESP", "table", 0x4E420101)
 INTERNET_CONNECTIONS: Final = _block("Internet access", "conntrack mark", 0x4E430000, 1 << 16)
 ATTACHMENT_MARK: Final = _one("Attachment points", "mark", 0x4E430001)
 INTERNET_MARKS: Final = _marked_tables("Internet access", 0x4E430002, (1 << 16) - 2)
@@ -75,6 +78,8 @@ TUNNEL_MARKS: Final = _marked_tables("Tunnels", 0x4E450000, 1 << 16)
 # Also the IDs of their nexthop objects.
 SITE_TABLES: Final = _marked_tables("Virtual subnets", 0x4E460000, 1 << 24)
 WITNESS_BIT: Final = _one("Guard: this bit, at the end of postrouting", "mark", 0x80000000)
+# The IDs of XFRM interfaces, by the number of their tunnel.
+IPSEC_INTERFACE_IDS: Final = range(0x4E000000, 0x4F000000)
 # Names of the interfaces that the agent creates, as shell patterns. Tunnels have their port and side in the name.
 INTERFACES: Final = (
     "nfv*",
@@ -88,6 +93,9 @@ PREPARED_RELAY_RULES: Final = _block("Prepared relays", "rule priority", 4_902, 
 PROTECTION_RULES: Final = _block("Route protection", "rule priority", 5_000, 2_000)
 PORTAL_RULE: Final = _one("Routes to the portal", "rule priority", 8_000)
 TUNNEL_RULE: Final = _one("Tunnels", "rule priority", 9_000)
+IPSEC_ENDPOINT_RULE: Final = _one("IPsec peers: the uplink of IKE and ESP", "rule priority", 9_110)
+IPSEC_RULE: Final = _one("IPsec peers", "rule priority", 9_111)
+IPSEC_USERSPACE_RULE: Final = _one("IPsec peers: unused routes of userspace ESP", "rule priority", 9_112)
 INTERNET_RULE: Final = _one("Internet access", "rule priority", 9_200)
 LAN_RULE: Final = _one("LAN routes during an address overlap", "rule priority", 9_300)
 RESERVATION_RULE: Final = _one("Reservations", "rule priority", 9_400)
@@ -118,6 +126,7 @@ FORWARDER_INGRESS: Final = _hook("Attachment points: the forwarder's own interfa
 DIVERSION_CHECK: Final = _hook(
     "Attachment points: drop packets that missed the classifier", "prerouting", -500
 )
+IPSEC_INBOUND: Final = _hook("IPsec peers: drop forged sources", "prerouting", -320)
 VRRP_PREROUTING: Final = _hook("Standby: accept VRRP only from the other gateway", "prerouting", -305)
 FAILOVER_TEST: Final = _hook("Failover tests", "prerouting", -301)
 DEDUPLICATION: Final = _hook("Packet duplication: drop the second copy", "prerouting", -300)
@@ -148,6 +157,7 @@ FIREWALL_INPUT: Final = _hook("Firewall", "input", 5)
 PROXY_INPUT: Final = _hook("TCP proxy: detect an input firewall", "input", 1_000)
 USAGE_INPUT: Final = _hook("Usage: proxied uploads", "input", 1_001)
 
+IPSEC_CLAMP: Final = _hook("IPsec peers: clamp the MSS", "forward", -155)
 MSS_CLAMP: Final = _hook("Tunnels: clamp the MSS", "forward", -150)
 ZONES_FORWARD: Final = _hook("Zones", "forward", -12)
 GUARD_ZONES_FORWARD: Final = _hook("Guard: zones", "forward", -11)
@@ -179,6 +189,7 @@ USAGE_OUTPUT: Final = _hook("Usage: proxied downloads", "output", 120)
 
 CLASS_QUEUEING: Final = _hook("QoS: select the queue", "postrouting", -150)
 RESERVATION_QUEUEING: Final = _hook("Reservations: select the queue", "postrouting", -149)
+IPSEC_OUTBOUND: Final = _hook("IPsec peers: drop unencrypted packets", "postrouting", 80)
 CONNECTION_HELPERS: Final = _hook("Connection helpers", "postrouting", 90)
 HAIRPIN_NAT: Final = _hook("Port forwards: hairpin NAT", "postrouting", 104, "nat")
 SOURCE_NAT: Final = _hook("Internet access: NAT", "postrouting", 105, "nat")

@@ -39,6 +39,8 @@ PREINSTALLED: Final = (
     "wireguard-tools",
     "wireguard-go",
     "bird2",
+    "charon-systemd",
+    "libstrongswan-standard-plugins",
     "keepalived",
     "conntrackd",
     "dnsmasq-base",

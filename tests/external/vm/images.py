@@ -33,7 +33,7 @@ OFFERED: Final = (
     "wireguard-tools", "wireguard-go", "bird2", "keepalived", "openssl", "dnsmasq-base", "unbound",
     "iputils-ping", "nftables",
     "python3-venv", "python3-numpy", "etcd-server", "network-manager", "git", "postgresql", "redis-server", "nginx",
-    "tcpdump", "ethtool", "iperf3", "conntrackd",
+    "tcpdump", "ethtool", "iperf3", "conntrackd", "charon-systemd", "libstrongswan-standard-plugins",
 )  # fmt: skip
 CARDS: Final = ("lan0", "wan1", "wan2")
 
@@ -283,6 +283,16 @@ def package_of(image: Image, name: str) -> Path:
         lambda to: download_packages(image.release, image.system, to, (name,)),
     )
     return next(folder.glob(f"{name}_*.deb"))
+
+
+def image_apart(image: Image, packages: tuple[str, ...]) -> Image:
+    """Return the image with packages installed that conflict with some of ``OFFERED``."""
+    folder = cached(
+        f"{image.release.name}-packages",
+        (image.system.name, packages),
+        lambda to: download_packages(image.release, image.system, to, packages),
+    )
+    return replace(image, packages=folder).with_packages(packages)
 
 
 def download_packages(

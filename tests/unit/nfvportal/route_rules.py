@@ -248,6 +248,8 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/gateway-routing/{pk}/": EDITED,
     "/api/v1/wan/bgp-neighbours/": LISTED,
     "/api/v1/wan/bgp-neighbours/{pk}/": EDITED,
+    "/api/v1/wan/ipsec-peers/": LISTED,
+    "/api/v1/wan/ipsec-peers/{pk}/": EDITED,
     **{f"/api/v1/wan/{table}/": LISTED for table in (*GATEWAY_TABLES, "zone-policies")},
     **{f"/api/v1/wan/{table}/{{pk}}/": EDITED for table in (*GATEWAY_TABLES, "zone-policies")},
     "/api/v1/wan/lan-status/": {"GET": Rule(VIEWER, 404)},
@@ -357,6 +359,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/sites/add/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/report/": READ,
     **{f"/wan/lan-hosts/{one}": READ for one in ("", "{pk}/")},
+    "/wan/ipsec-peers/{pk}/": READ,
     "/wan/lan-hosts/{pk}/unblock/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/lan-hosts/{pk}/block/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/tool-runs/{pk}/bandwidth/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
@@ -445,6 +448,7 @@ DOORS = {
 # What people may who are limited to some sites, as far as their role allows; all else is closed to them.
 BY_SITE = {
     *(f"{method} {path}" for path, rules in HISTORY.items() for method in rules),
+    *("GET /wan/ipsec-peers/{pk}/", "GET /api/v1/wan/ipsec-peers/", "GET /api/v1/wan/ipsec-peers/{pk}/"),
     *("GET /wan/lan-hosts/", "GET /wan/lan-hosts/{pk}/"),
     *(f"{method} /wan/gateways/{{name}}/tools/" for method in ("GET", "POST")),
     *(f"{method} {path}" for path, rules in CHANGES.items() for method in rules),

@@ -227,11 +227,15 @@ def _lan_things(gateway: Device) -> dict[str, Any]:
     host = history.LanHost.objects.create(
         gateway=gateway, key="10.9.0.8", addresses=["10.9.0.8"], seen_at=now
     )
+    peer = gateway.ipsec_peers.create(
+        name="acme", address="198.51.100.7", prefixes=["172.30.0.0/24"], local_prefixes=["10.9.0.0/24"]
+    )
     run = history.ToolRun.objects.create(
         gateway=gateway, tool="speed", arguments={"link": "fiber"}, state="done", result=rates
     )
     return {
         **dict.fromkeys(("/wan/lan-hosts/", "/api/v1/wan/lan-hosts/"), host),
+        **dict.fromkeys(("/wan/ipsec-peers/", "/api/v1/wan/ipsec-peers/"), peer),
         **dict.fromkeys(("/wan/tool-runs/", "/api/v1/wan/tool-runs/"), run),
         "/api/v1/wan/firewall-log/": history.DeniedConnection.objects.create(
             gateway=gateway, first_at=now, at=now, packet_count=1

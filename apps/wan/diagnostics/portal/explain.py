@@ -66,8 +66,18 @@ def _steering(known: Explanation, facts: Facts) -> Iterator[Step]:
     trace, at = known.trace, known.position_of("route")
     if mode := _name(facts, "internet_mode"):
         yield Step("steering", "internet", mode, _MODES[mode], position=at - 0.25)
+    if peer := _name(facts, "closed_ipsec_peer"):
+        message = (
+            f"Belongs to the IPsec peer {peer}, but no tunnel carries it now. It is never sent unencrypted."
+        )
+        url = tab_url(known.device.site_id, "wan", "ipsec-peers")
+        yield Step("steering", "peer", peer, message, url=url, position=at - 0.25)
     if trace.verdict != "forwarded":
         return
+    if peer := _name(facts, "ipsec_peer"):
+        message = f"Is encrypted, and sent to the IPsec peer {peer}."
+        url = tab_url(known.device.site_id, "wan", "ipsec-peers")
+        yield Step("steering", "peer", peer, message, url=url, position=at)
     if "link" not in facts:
         if uplink := _name(facts, "uplink"):
             url = tab_url(known.device.site_id, "wan", "uplinks")

@@ -8,6 +8,7 @@ from typing import Final
 
 from apps.wan.firewall.agent.perimeter import Perimeter
 from apps.wan.formats.gateway_spec import GatewaySettings
+from apps.wan.formats.ipsec_spec import negotiation_matches
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.qos.engine.traffic_classes import Match
 from apps.wan.shared.agent.nft import interface_set, matches_of, prefix_set, rejection
@@ -114,6 +115,7 @@ class _Table:
                 for address, port in sorted(self._perimeter.portal)
                 if version_of(address) == self._version
             ),
+            *negotiation_matches(self._settings.ipsec_peers, self._version),
             *self._exceptions("dport"),
             *self._exceptions("saddr"),
             "ct status dnat",

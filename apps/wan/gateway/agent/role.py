@@ -25,6 +25,7 @@ from apps.wan.forwards.agent.part import ForwardsPart
 from apps.wan.gateway.agent.forwarding.part import ForwardingPart
 from apps.wan.history.agent.reporter import Reporter
 from apps.wan.internet.agent.part import InternetPart
+from apps.wan.ipsec.agent.part import IpsecGuardPart, IpsecPart
 from apps.wan.lan.agent.connection_helpers.part import HelpersPart
 from apps.wan.lan.agent.networks.part import DhcpPart, LanRoutesPart, NetworksPart
 from apps.wan.lan.agent.resolver.part import ListsPart, ViewsPart
@@ -84,6 +85,7 @@ class Gateway:
             FirewallPart(context, state),
             NetworksPart(context, state),
             UplinksPart(context, state),
+            IpsecGuardPart(context, state),
             TunnelsPart(context, state),
             LanRoutesPart(context, state),
             links,
@@ -94,6 +96,7 @@ class Gateway:
             ForwardsPart(context, state),
             FailoverTestsPart(context, state),
             ProxyPart(context, state),
+            IpsecPart(context, state),
             BgpPart(context, state),
             DhcpPart(context, state),
             NamesPart(context, state),

@@ -9,6 +9,7 @@ from django.utils import timezone
 
 from apps.wan.diagnostics.portal import services as diagnoses
 from apps.wan.gateway.portal.specs import described_pairs
+from apps.wan.ipsec.portal import reports as ipsec_reports
 from apps.wan.lan.portal import reports as lan_reports
 from apps.wan.pairs.engine.pair_verdict import WORKING
 from apps.wan.pairs.portal import alarms, drills, failovers, maps, peer_losses, tunnels
@@ -59,6 +60,7 @@ def gateway_events_record(events: Sequence[Event]) -> None:
         drills.drills_advance()
     for event in states:
         bgp_sessions.sessions_record(event=event)
+        ipsec_reports.tunnels_record(event=event)
 
 
 def _uplinks_record(states: Sequence[Event]) -> set[int]:

@@ -8,6 +8,8 @@ from django.db.models import Q
 from django.utils.text import capfirst
 
 from apps.wan.gateway.portal.specs import described_pairs
+from apps.wan.ipsec.portal.models import IpsecPeer
+from apps.wan.ipsec.portal.services import peer_delete
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, PortForward, ZonePolicy
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.services import pairs_delete
@@ -35,6 +37,8 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
     for neighbour in BgpNeighbour.objects.filter(gateway__site=site).select_related("gateway"):
         name = f"{neighbour.address} of {neighbour.gateway}"
         yield Deletion("BGP neighbours", name, partial(routing_delete, row=neighbour))
+    for peer in IpsecPeer.objects.filter(gateway__site=site).select_related("gateway"):
+        yield Deletion("IPsec peers", peer.name, partial(peer_delete, peer=peer))
     for routing in GatewayRouting.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Routing settings", routing.gateway.name, partial(routing_delete, row=routing))
     for model in (LanNetwork, DhcpReservation, PortForward):

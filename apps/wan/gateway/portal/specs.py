@@ -48,6 +48,7 @@ from apps.wan.internet.portal.specs import (
     needs_proxy,
     proxy_bypass,
 )
+from apps.wan.ipsec.portal.specs import peer_specs
 from apps.wan.lan.engine.values import is_proxy_subnet
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.lan.portal.specs import LanSpecs
@@ -165,6 +166,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
             firewalls.spec(first.pk),
         )
         settings = uplinks.extended(settings, first.pk, pairs_at[first.pk])
+        settings = replace(settings, ipsec_peers=peer_specs(routing.ipsec_peers[first.pk], first))
         if not asked and replace(settings, diagnoses=()) == GatewaySettings():
             return None
         return write_gateway_spec(asked, settings)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from apps.wan.formats.batches import Columns
 from apps.wan.formats.gateway_spec import GatewaySettings
+from apps.wan.formats.ipsec_spec import peer_prefixes
 from apps.wan.formats.lan_spec import PROVIDERS
 from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
@@ -121,6 +122,8 @@ class InternetAccess:
             self._late_until_s = time.monotonic() + LATE_PACKETS_S
         networks = networks and replace(
             networks,
+            internal=networks.internal.union(peer_prefixes(settings.ipsec_peers)),
+            has_ipsec=bool(settings.ipsec_peers),
             shared=state.shared_uplinks,
             forwards=[each for each in state.settings.lan.forwards if each.via != PROVIDERS],
             is_headquarters=bool(backhauled),

@@ -68,6 +68,7 @@ class Networks:
         forwards: the port forwards at the headquarters.
         is_headquarters: whether it carries the Internet traffic of branches.
         has_left_headquarters: whether servers may still send through it, for connections that no longer go there.
+        has_ipsec: whether packets pass postrouting towards an uplink before they are encrypted.
     """
 
     uplinks: Mapping[str, int]
@@ -79,6 +80,7 @@ class Networks:
     forwards: Sequence[Forward] = ()
     is_headquarters: bool = False
     has_left_headquarters: bool = False
+    has_ipsec: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +155,7 @@ def branch_guard(table: str, policy: InternetPolicy, networks: Networks) -> str:
         "untranslated",
         AFTER_SNAT,
         "oifname != @uplinks accept",
+        "rt ipsec exists accept" * networks.has_ipsec,
         "fib saddr type local accept",
         "ct direction reply ct status & dnat == 0 accept",  # to a trusted source, or of the TCP proxy
         'ip saddr @internal ip saddr @private drop comment "a LAN address must not leave by a provider"',

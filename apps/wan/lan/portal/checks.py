@@ -83,6 +83,7 @@ def network_clean(row: LanNetwork) -> None:
     known = [(each, f"network {other}") for other in others for each in other.prefixes]
     branches = VirtualSubnet.objects.filter(prefix_overlaps(row.prefixes), pair__gateway_b=gateway)
     known += [(each, f"site pair {name}") for each, name in branches.values_list("prefix", "pair__name")]
+    known += [(each, f"IPsec peer {peer}") for peer in gateway.ipsec_peers.all() for each in peer.prefixes]
     links = Link.objects.filter(wan__isnull=False)
     is_linked = Q(pk__in=links.values("a")) | Q(pk__in=links.values("b"))
     uplinks = gateway.interfaces.filter(is_linked | Q(uplink__isnull=False))

@@ -12,6 +12,7 @@ from django.db.models import Func, JSONField
 from apps.wan.bonding.portal.host_specs import SUBFLOW_LIMIT, Network
 from apps.wan.formats.pair_spec import MAX_SUBNETS
 from apps.wan.gateway.portal.specs import interfaces_of, proxy_addresses
+from apps.wan.ipsec.portal.models import IpsecPeer
 from apps.wan.lan.engine.values import PROXY_POOL, placeholder_of
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, prefix_overlaps
@@ -150,6 +151,9 @@ def _networks_in_use(pair: SitePair, prefixes: Sequence[str]) -> list[tuple[Netw
             (ip_network(prefix), f"site pair {name}")
             for prefix, name in taken.values_list("prefix", "pair__name")
         ]
+    peers = IpsecPeer.objects.order_by().filter(gateway__in=(pair.gateway_a_id, pair.gateway_b_id))
+    for name, behind in peers.values_list("name", "prefixes"):
+        known += [(ip_network(prefix), f"IPsec peer {name}") for prefix in behind]
     wanted = [_span(prefix) for prefix in prefixes]
     interfaces = Interface.objects.order_by().filter(device=pair.gateway_b_id)
     lans = LanNetwork.objects.order_by().filter(gateway=pair.gateway_b_id)

@@ -7,6 +7,7 @@ from ipaddress import ip_address
 
 from apps.wan.formats.gateway_spec import BgpSpec, Neighbour
 from apps.wan.formats.pair_spec import MAX_LISTED, GatewayLink, PairSpec
+from apps.wan.ipsec.portal.models import IpsecPeer
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.pairs.portal.models import SitePair, WanLink
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
@@ -15,7 +16,7 @@ from apps.wan.zones.engine.rules import TRUSTED
 
 
 class RoutingSpecs:
-    """The routing settings and learned prefixes of some gateways, read in three queries."""
+    """The routing settings and learned prefixes of some gateways, read in four queries."""
 
     def __init__(self, gateway_ids: Collection[int]) -> None:
         self._settings = {
@@ -28,6 +29,9 @@ class RoutingSpecs:
         self.networks: defaultdict[int, list[LanNetwork]] = defaultdict(list)
         for network in LanNetwork.objects.filter(gateway__in=gateway_ids):
             self.networks[network.gateway_id].append(network)
+        self.ipsec_peers: defaultdict[int, list[IpsecPeer]] = defaultdict(list)
+        for peer in IpsecPeer.objects.filter(gateway__in=gateway_ids):
+            self.ipsec_peers[peer.gateway_id].append(peer)
 
     def connects_branches(self, gateway_id: int) -> bool:
         """Whether a headquarters has branch-to-branch routing."""
@@ -85,7 +89,9 @@ class RoutingSpecs:
         )
         listed = [prefix for prefix in pair.remote_prefixes if not is_default_route(prefix)]
         lans = [prefix for prefix in trusted if not containing(prefix, listed)]
-        return [*others, *lans, *self._learned(pair.gateway_b_id)]
+        peers = [peer for peer in self.ipsec_peers[pair.gateway_b_id] if peer.serves(own)]
+        behind_peers = [prefix for peer in peers for prefix in peer.prefixes]
+        return [*others, *lans, *self._learned(pair.gateway_b_id), *behind_peers]
 
     def _learned(self, gateway_id: int) -> list[str]:
         return sorted({prefix for row in self._neighbours[gateway_id] for prefix in row.accepted})

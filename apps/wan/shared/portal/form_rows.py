@@ -8,6 +8,7 @@ from django import forms
 
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF
 from apps.wan.internet.portal.models import WanSettings
+from apps.wan.ipsec.portal.models import IpsecPeer
 from apps.wan.lan.engine.dhcp_options import OPTION_NAMES
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.qos.engine.traffic_classes import CLASSES, SWITCHES
@@ -38,6 +39,7 @@ def zone_rules() -> RowsField:
     names = {
         "zone": ZONES,
         "network": networks,
+        "peer": IpsecPeer.objects.order_by("name").values_list("name", flat=True).distinct()[:MAX_CHOICES],
         "site": Site.objects.values_list("name", flat=True)[:MAX_CHOICES],
         "list": list_names(Kind.ADDRESSES),
     }

@@ -41,7 +41,7 @@ rm alive && rm -f waited && exit 0
 kill -0 "$(cat {starting})" && echo >>waited && [ "$(wc -l <waited)" -le 60 ] && exit 0
 [ -e was-active ] && held=$(ip -o address show to {shared}) && [ -z "$held" ] || exit 1
 rm was-active
-for name in dnsmasq-base bird2 conntrackd; do
+for name in dnsmasq-base bird2 conntrackd charon ipsec-bird; do
     pid=$(cat {state_dir}/$name.pid) && grep -qF {state_dir}/$name.conf /proc/$pid/cmdline && kill $pid
 done
 ip -Numeric neighbour show proxy | grep -w 'proto {protocol}' | while read -r address _ name _; do

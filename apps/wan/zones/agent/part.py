@@ -15,6 +15,7 @@ from apps.wan.zones.agent.blocked_addresses import BlockedAddresses
 from apps.wan.zones.agent.blocked_frames import BlockedFrames
 from apps.wan.zones.agent.firewall_log import FirewallLog
 from apps.wan.zones.agent.list_sets import LIST_SETS
+from apps.wan.zones.agent.peer_zones import PeerZones
 from apps.wan.zones.agent.preview import ended_connections
 from apps.wan.zones.agent.rules import TABLE, Site, zone_tables
 from nfvportal.agent.guard import Guard
@@ -69,7 +70,8 @@ class ZonesPart(Part):
         state = self.state
         neighbours = [each.address for each in state.settings.bgp.neighbours]
         peer = state.settings.standby.peer_address if state.settings.standby else ""
-        return Site(state.settings.lan, state.specs_of(state.described), neighbours, peer, lists=state.lists)
+        site = Site(state.settings.lan, state.specs_of(state.described), neighbours, peer, lists=state.lists)
+        return replace(site, ipsec=PeerZones(state.settings.ipsec_peers))
 
     def _install(self) -> None:
         if self._table.ensure(self._texts[0]):

@@ -24,6 +24,7 @@ from apps.wan.shared.engine.addresses import of_version, version_of
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 from apps.wan.zones.agent.dns_rules import TO_PORT, DnsRules
 from apps.wan.zones.agent.list_sets import ListSets
+from apps.wan.zones.agent.peer_zones import PeerZones
 from apps.wan.zones.engine.rules import (
     INTERNET_ONLY,
     ISOLATED,
@@ -86,6 +87,7 @@ class Site:
     peer: str = ""
     blocked_addresses: Collection[tuple[str, str]] = ()
     lists: Mapping[str, Path] = field(default_factory=dict)
+    ipsec: PeerZones = field(default_factory=PeerZones)
 
     @property
     def known(self) -> list[str]:
@@ -98,7 +100,7 @@ class Site:
     @property
     def inside(self) -> list[str]:
         """The prefixes that are not the Internet."""
-        return [*PRIVATE, *self.known]
+        return [*PRIVATE, *self.known, *self.ipsec.prefixes]
 
     @property
     def own_servers(self) -> list[str]:
@@ -119,7 +121,8 @@ def zone_tables(site: Site, table: str = TABLE) -> str:
     A guard must stay small and never be stricter. So it has no lists: it allows the Internet in their place.
     """
     lan = site.lan
-    if not (lan.rules or lan.blocked_hosts or lan.devices(INTERNET_ONLY, ISOLATED) or running_views(lan)):
+    has_rules = lan.rules or lan.blocked_hosts or lan.devices(INTERNET_ONLY, ISOLATED) or running_views(lan)
+    if not (has_rules or site.ipsec.peers):
         # The first rule must know who has opened each connection. Any use of conntrack starts the tracking.
         is_tracking = site.lan != NO_LAN and table == TABLE
         return f"table inet {table} {{\n{chain('track', '', 'ct state new')}\n}}\n" * is_tracking
@@ -203,7 +206,10 @@ class _Table:
         yield interface_set("restricted", lan.devices(INTERNET_ONLY, ISOLATED))
         yield interface_set("networks", lan.devices(*ZONES))
         yield interface_set("links", interfaces)
-        yield interface_set("known", interfaces | underlays | lan.devices(*ZONES))
+        yield interface_set(
+            "known", interfaces | underlays | lan.devices(*ZONES) | self._site.ipsec.interfaces
+        )
+        yield from self._site.ipsec.sets()
         yield named_set("probe_ports", "inet_service", [str(pair.probe_port) for pair in pairs])
         yield named_set(
             "tunnel_ports", "inet_service", [str(link.tunnel.port) for link in links if link.tunnel]
@@ -277,6 +283,7 @@ class _Table:
             if rule.destination.kind != "gateway":
                 yield from self._rule(at, rule, client, server)
         source, destination = f"{client.interface}name", f"{server.interface}name"
+        yield from self._site.ipsec.closed(source, destination)
         yield f"{source} @{ISOLATED} goto isolated"
         for forward in self._lan.forwards if self._version == 4 else ():
             service = (
@@ -301,6 +308,8 @@ class _Table:
     def _gateway(self) -> Iterator[str]:
         """Yield the rules for the gateway's own ports. No rule can close those that the WAN needs."""
         yield from ("ct direction reply accept", "ct state related accept")
+        yield from (f"{match} accept" for match in self._site.ipsec.needed(self._version))
+        yield from self._from_ipsec_peers()
         yield from (f"{match} accept" for match in _LINK_PROTOCOLS[self._version])
         yield "iifname @links meta l4proto { tcp, udp } th dport @probe_ports accept"
         yield f"iifname @links {_PING[self._version]} accept"
@@ -327,6 +336,16 @@ class _Table:
             "goto gateway",
         )
 
+    def _from_ipsec_peers(self) -> Iterator[str]:
+        """Yield the rules for the gateway's own ports, of which a peer gets none by default."""
+        for closed in self._site.ipsec.closed("iifname"):
+            for at, rule in enumerate(self._lan.rules, 1):
+                if rule.destination.kind == "gateway":
+                    yield from (
+                        f"iifname @peer_tunnels {each}" for each in self._rule(at, rule, _SENDER, _RECEIVER)
+                    )
+            yield closed
+
     def _queries(self) -> Iterator[str]:
         """Yield the rules for queries that were redirected to a view, and so no longer have port 53."""
         yield from self._blocks("saddr")
@@ -349,6 +368,7 @@ class _Table:
             self._matches(ends[0], client),
             self._matches(ends[1], server),
             self._services(rule.services, server),
+            [self._site.ipsec.unnamed(rule, client.interface, server.interface)],
         )
         yield from (
             " ".join(filter(None, (*matches, f"goto rule{number}"))) for matches in product(*alternatives)
@@ -383,6 +403,8 @@ class _Table:
                 return [f"{interface} @{zone}", *([other] if zone == TRUSTED else [])]
             case ("site", name):
                 return [f"{address} @{self._sites[name]}"] if name in self._sites else []
+            case ("peer", name):
+                return self._site.ipsec.matches(name, interface, address) if self._version == 4 else []
             case ("prefix", prefix):
                 return [f"{address} {prefix}"] if version_of(prefix) == self._version else []
         found = []

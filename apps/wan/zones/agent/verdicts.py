@@ -65,7 +65,11 @@ class Policy:
     def allows(self, opened: Opened) -> bool:
         """Whether the connection's packets pass."""
         is_local = opened.server.interface == GATEWAY
-        if is_local and self._is_needed(opened):
+        ipsec = self._site.ipsec
+        has_peer = any(ipsec.name_at(end.address) for end in (opened.client, opened.server))
+        if is_local and ipsec.is_needed(opened.client.address, opened.protocol, opened.port):
+            return True
+        if is_local and not has_peer and self._is_needed(opened):
             return True
         hosts = {opened.client.address, opened.client.mac, opened.server.address, opened.server.mac}
         if not is_local and not hosts.isdisjoint(self._lan.blocked_hosts):
@@ -75,6 +79,8 @@ class Policy:
         for rule in self._lan.rules:
             if (rule.destination.kind == "gateway") == is_local and self._applies(rule, opened):
                 return rule.action == "allow"
+        if has_peer:
+            return False
         if is_local:
             return not self._is_restricted(opened.client) or opened.port == 53 or opened.protocol == "icmp"
         return self._preset_allows(opened)
@@ -120,6 +126,8 @@ class Policy:
 
     def _applies(self, rule: ZoneRule, opened: Opened) -> bool:
         for endpoint, end in ((rule.source, opened.client), (rule.destination, opened.server)):
+            if self._site.ipsec.name_at(end.address) and not self._site.ipsec.may_match(rule, endpoint):
+                return False
             is_gone = endpoint.kind == "site" and endpoint.value not in (self._lan.sites or ())
             if not self._is(Endpoint("sites") if is_gone and rule.action == "deny" else endpoint, end):
                 return False
@@ -135,6 +143,10 @@ class Policy:
             return self._is(Endpoint("internet"), end) and not self._listed(value, host.version).isdisjoint(
                 above
             )
+        if kind == "peer":
+            return self._site.ipsec.name_at(end.address) == value
+        if kind in ("sites", "zone", "network") and self._site.ipsec.name_at(end.address):
+            return False
         if kind == "sites":
             return end.interface == LINK and self.is_inside(end.address)
         if kind == "zone":

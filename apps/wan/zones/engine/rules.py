@@ -21,12 +21,13 @@ PRESET_DENIALS: Final = {
     "guest": "this network reaches only the Internet",
     "closed": "only trusted networks of the site reach this network",
     "gateway": "this network may use only DHCP, DNS and ping of the gateway",
+    "peer": "only a rule that names it opens an IPsec peer",
     "blocked": "this host is blocked",
     "names": "this host may resolve no names",
     "resolver": "this network must use the gateway's resolver",
 }
 _WORDS: Final = ("any", "internet", "sites", "gateway")
-_NAMED: Final = re.compile(r"(zone|network|site|list):([a-z0-9][a-z0-9._-]{0,63})")
+_NAMED: Final = re.compile(r"(zone|network|peer|site|list):([a-z0-9][a-z0-9._-]{0,63})")
 _RULE: Final = re.compile(r"(allow|deny)\s+(?:from\s+)?(\S+)\s+to\s+(\S+)(.*)")
 _WEBSITE: Final = re.compile(r"(https?://)?[\w*.-]*\.[^\W\d][\w-]+\.?(/.*)?")
 _WEBSITE_HINT: Final = "To block a website by its name, use Block websites on the site's Security tab."
@@ -120,7 +121,7 @@ def _endpoint(field: str, text: str) -> Endpoint:
         if "%" not in text:
             return Endpoint("prefix", str(ip_network(text)))
     choices = (
-        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, list:NAME, "
+        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, peer:NAME, site:NAME, list:NAME, "
         "an address, or a prefix without host bits"
     )
     hint = f". {_WEBSITE_HINT}" if _WEBSITE.fullmatch(text[:256]) else ""

@@ -29,8 +29,8 @@ def rule_hits(status: LanStatus) -> list[dict[str, Any]]:
     policy = status.settings.zone_policy
     numbered = [(at, rule.text) for at, rule in enumerate(rules_of(policy.rules if policy else ()), 1)]
     hits, rows = dict(status.report.rule_hits), []
-    # Most sites never meet those of the resolver.
-    unused = {name for name in ("names", "resolver") if rule_key(PRESET_DENIALS[name]) not in hits}
+    # Most sites never meet those of the resolver, or of an IPsec peer.
+    unused = {name for name in ("peer", "names", "resolver") if rule_key(PRESET_DENIALS[name]) not in hits}
     if not status.settings.blocked_hosts:
         unused.add("blocked")
     presets = [(None, text) for name, text in PRESET_DENIALS.items() if name not in unused]

@@ -48,6 +48,7 @@ CASES = {
     "wan.standby_gateways": ("lyon-gw", "router_id", 5, 6),
     "wan.gateway_routing": ("gw-b", "public_addresses", "192.0.2.1", "192.0.2.2"),
     "wan.bgp_neighbours": ("", "max_prefixes", 5, 6),
+    "wan.ipsec_peers": ("lyon-gw acme", "local_as", 5, 6),
     "wan.dhcp_reservations": ("", "name", "a", "b"),
     "wan.port_forwards": ("", "name", "a", "b"),
     "wan.zone_policies": ("spare", "name", "a", "b"),

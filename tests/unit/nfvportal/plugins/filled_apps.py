@@ -19,6 +19,8 @@ from apps.mptcp.services.collectors import collector_set
 from apps.mptcp.services.sensors import sensor_set
 from apps.mptcp.services.webhooks import subscription_create
 from apps.wan.internet.portal.models import GATEWAY_SETTINGS
+from apps.wan.ipsec.portal.models import IpsecPeer
+from apps.wan.ipsec.portal.services import peer_save
 from apps.wan.lan.portal import models as lan
 from apps.wan.lan.portal.services import lan_save
 from apps.wan.pairs.portal.branches import Uplink, branch_add
@@ -33,6 +35,7 @@ from nfvportal.portal.inventory.models import Device, Link, Site
 from nfvportal.portal.inventory.services import entity_save
 from nfvportal.portal.lists.models import BlockList
 from nfvportal.portal.lists.services import list_save
+from tests.support import certificates_of_peers
 from tests.support.chains import box_make, deployed, type_body
 from tests.support.configuration import apply
 from tests.support.consensus import client_make
@@ -75,6 +78,13 @@ OFFICE = {
         {name: value for name, value in PAIR_OPTIONS.items() if name in GATEWAY_SETTINGS}
         | {"gateway": "nice-gw", "internet_access": "local", "internet_fallback": True}
     ],
+}
+IPSEC_KEY, IPSEC_CA = "the key of an IPsec peer", certificates_of_peers.Authority()
+IPSEC_ISSUED = IPSEC_CA.issue("lyon.example")
+IPSEC_SECRETS = {
+    "SECRET_WAN_IPSEC_PEERS__LYON_GW__ACME__KEY": IPSEC_KEY,
+    "SECRET_WAN_IPSEC_PEERS__LYON_GW__ACME__SECOND_KEY": IPSEC_KEY,
+    "SECRET_WAN_IPSEC_PEERS__LYON_GW__CLOUD__PRIVATE_KEY": IPSEC_ISSUED.private_key,
 }
 VPN_KEY, PASSWORD = "a VPN key of 26 characters", " no: 'yes' #1 "
 CHAIN = {
@@ -146,6 +156,28 @@ def wan_fill(actor):
     neighbour_save(
         neighbour=router, fields={"allowed_prefixes": ["10.70.0.0/16"], "password": "md5 phrase"}, actor=actor
     )
+    ipsec_fill(branch.gateway_a, actor)
+
+
+def ipsec_fill(gateway, actor):
+    both = {"gateway": gateway, "local_prefixes": ["10.7.1.0/24"], "local_id": "lyon.example"}
+    partner = {"name": "acme", "prefixes": ["172.30.0.0/24"], "has_narrow_selectors": True}
+    cloud = {
+        "name": "cloud",
+        "prefixes": ["172.31.0.0/16"],
+        "remote_as": 64512,
+        "authentication": "certificate",
+    }
+    cloud |= {"ca_certificate": IPSEC_CA.certificate, **IPSEC_ISSUED._asdict()}
+    for number, stem in enumerate(("", "second_"), 1):
+        partner |= {f"{stem}address": f"198.51.100.{number}", f"{stem}remote_id": f"vpn{number}.example"}
+        partner |= {f"{stem}key": IPSEC_KEY, f"{stem}uplink": "wwan0"}
+        cloud |= {
+            f"{stem}address": f"198.51.100.1{number}",
+            f"{stem}inside_address": f"169.254.16{number}.2/30",
+        }
+    for fields in (partner, cloud):
+        peer_save(peer=IpsecPeer(), fields=both | fields, actor=actor)
 
 
 def lan_fill(actor):

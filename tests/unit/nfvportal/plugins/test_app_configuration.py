@@ -28,6 +28,7 @@ from tests.support.chains import deployed
 from tests.support.configuration import EXAMPLES, apply, assert_no_change, example, traces
 from tests.support.services import _test_database_url
 from tests.unit.nfvportal.plugins.filled_apps import (
+    IPSEC_SECRETS,
     SLICE,
     VPN_KEY,
     chains_fill,
@@ -56,6 +57,8 @@ def specs():
             item.get("probe", item).pop("key", None)
             for link in item.get("fallback", {}).get("links", {}).values():
                 del link["key"]
+        for tunnel in (each for peer in spec.get("ipsec_peers", ()) for each in peer["tunnels"]):
+            del tunnel["number"]
         text = json.dumps(spec, sort_keys=True)
         for name, path in Chain.objects.exclude(path=None).values_list("name", "path"):
             text = re.sub(rf'(?<="path": ){path}\b|"{path}"(?=: 1}})', name, text)
@@ -87,6 +90,7 @@ def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
         "SECRET_CHAINS_CHAINS__WEB_VPN__NFS__VPN__PARAMS__KEY": "demo key, not a secret",
         "SECRET_CHAINS_CHAINS__SECURE__NFS__VPN__PARAMS__KEY": VPN_KEY,
         "SECRET_WAN_BGP_NEIGHBOURS__LYON_GW__10_7_1_2__PASSWORD_5D9C48": "md5 phrase",
+        **IPSEC_SECRETS,
     }
     with discarded():
         seed_demo(tmp_path, "branch+datacenter+control")

@@ -30,7 +30,7 @@ class ForwardingPart(Part):
         """Turn forwarding on, unless protecting rules are missing. The part that lacks them reports why."""
         settings = self.state.settings
         is_router = settings.lan != NO_LAN or settings.internet or settings.standby or settings.bgp.neighbours
-        if not (self.state.described or is_router):
+        if not (self.state.described or is_router or settings.ipsec_peers):
             await self.withdraw()  # only the firewall is left
         elif not self.state.unprotected:
             await asyncio.to_thread(self._turn_on)

@@ -1,0 +1,1 @@
+"""IPsec tunnels to the firewalls of other firms and to clouds."""

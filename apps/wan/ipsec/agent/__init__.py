@@ -1,0 +1,1 @@
+"""IPsec peers on a gateway: strongSwan, interfaces, routes and rules."""

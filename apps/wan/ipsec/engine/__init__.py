@@ -1,0 +1,1 @@
+"""The values of an IPsec peer, and the state of its tunnels."""

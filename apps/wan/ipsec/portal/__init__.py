@@ -1,0 +1,1 @@
+"""IPsec peers in the portal."""
