@@ -8,6 +8,7 @@ from apps.wan.direct.portal.api import DirectTunnelViewSet
 from apps.wan.dynamic_dns.portal.api import DynamicDnsViewSet
 from apps.wan.history.portal import api as history
 from apps.wan.internet.portal.api import WanSettingsViewSet
+from apps.wan.ipsec.portal.api import IpsecPeerViewSet
 from apps.wan.lan.portal import api as lan
 from apps.wan.pairs.portal import api as views
 from apps.wan.remote.portal import api as remote
@@ -27,6 +28,7 @@ router.register("standbys", views.StandbyViewSet, basename="standby")
 router.register("gateway-routing", routing.GatewayRoutingViewSet, basename="gateway-routing")
 router.register("direct-tunnels", DirectTunnelViewSet, basename="direct-tunnel")
 router.register("bgp-neighbours", routing.BgpNeighbourViewSet, basename="bgp-neighbour")
+router.register("ipsec-peers", IpsecPeerViewSet, basename="ipsec-peer")
 router.register("networks", lan.LanNetworkViewSet, basename="lan-network")
 router.register("dhcp-reservations", lan.DhcpReservationViewSet, basename="dhcp-reservation")
 router.register("port-forwards", lan.PortForwardViewSet, basename="port-forward")

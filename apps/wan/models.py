@@ -6,6 +6,7 @@ import apps.wan.direct.portal.models
 import apps.wan.dynamic_dns.portal.models
 import apps.wan.history.portal.models
 import apps.wan.internet.portal.models
+import apps.wan.ipsec.portal.models
 import apps.wan.lan.portal.models
 import apps.wan.pairs.portal.models
 import apps.wan.remote.portal.models

@@ -264,6 +264,8 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/wan/gateway-routing/{pk}/": EDITED,
     "/api/v1/wan/bgp-neighbours/": LISTED,
     "/api/v1/wan/bgp-neighbours/{pk}/": EDITED,
+    "/api/v1/wan/ipsec-peers/": LISTED,
+    "/api/v1/wan/ipsec-peers/{pk}/": EDITED,
     **{f"/api/v1/wan/{table}/": LISTED for table in (*GATEWAY_TABLES, "zone-policies")},
     **{f"/api/v1/wan/{table}/{{pk}}/": EDITED for table in (*GATEWAY_TABLES, "zone-policies")},
     "/api/v1/wan/remote-access/{pk}/new-key/": {"POST": Rule(ADMIN, 204)},
@@ -384,6 +386,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/wan/my-devices/": {"GET": Rule(MEMBER), "POST": Rule(MEMBER)},
     "/wan/vpn-devices/{pk}/": {"GET": Rule(MEMBER, 404)},  # tests/unit/wan has those of the owner
     **{f"/wan/lan-hosts/{one}": READ for one in ("", "{pk}/")},
+    "/wan/ipsec-peers/{pk}/": READ,
     "/wan/lan-hosts/{pk}/unblock/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/lan-hosts/{pk}/block/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/wan/tool-runs/{pk}/bandwidth/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
@@ -472,6 +475,7 @@ DOORS = {
 # What people may who are limited to some sites, as far as their role allows; all else is closed to them.
 BY_SITE = {
     *(f"{method} {path}" for path, rules in HISTORY.items() for method in rules),
+    *("GET /wan/ipsec-peers/{pk}/", "GET /api/v1/wan/ipsec-peers/", "GET /api/v1/wan/ipsec-peers/{pk}/"),
     *("GET /wan/lan-hosts/", "GET /wan/lan-hosts/{pk}/"),
     *(f"{method} /wan/gateways/{{name}}/tools/" for method in ("GET", "POST")),
     *(f"{method} {path}" for path, rules in CHANGES.items() for method in rules),

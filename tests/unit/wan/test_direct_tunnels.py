@@ -7,9 +7,9 @@ from django.utils import timezone
 from apps.chains.models import AttachmentPoint
 from apps.wan.direct.portal import services
 from apps.wan.direct.portal.models import Shortcut
+from apps.wan.gateway.portal.revocation import gateway_revoke
 from apps.wan.pairs.portal.models import LinkState, SitePair, TunnelEnd, WanLink
 from apps.wan.pairs.portal.services import pair_delete
-from apps.wan.pairs.portal.tunnels import gateway_revoke
 from apps.wan.routing.portal.models import GatewayRouting
 from nfvportal.portal.inventory.desired_states import devices_reconcile
 from nfvportal.portal.inventory.models import Device, DeviceMark, Link

@@ -8,7 +8,7 @@ from django.core import serializers
 
 from apps.wan.dynamic_dns.portal.models import DynamicDns
 from apps.wan.formats.batches import BatchKind, typed
-from apps.wan.pairs.portal.tunnels import gateway_revoke
+from apps.wan.gateway.portal.revocation import gateway_revoke
 from apps.wan.remote.portal.keys import new_private_key, public_key_of
 from apps.wan.remote.portal.models import RemoteAccess, RemoteDevice
 from apps.wan.tasks import ingest_gateway_samples

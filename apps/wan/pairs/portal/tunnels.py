@@ -11,13 +11,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from django.db import transaction
 from django.db.models import Q
 
-from apps.wan.direct.portal.services import shortcuts_end
-from apps.wan.dynamic_dns.portal.services import password_revoke
 from apps.wan.pairs.portal.announcements import LinkChange, announce_links
 from apps.wan.pairs.portal.models import SitePair, TunnelEnd, WanLink
 from apps.wan.pairs.portal.probe_keys import new_probe_key
 from apps.wan.pairs.portal.reports import MAX_AT_S, known_links, listed_rows, moment_of, trust_test
-from apps.wan.remote.portal.services import access_revoke
 from apps.wan.routing.portal.site_routes import with_peers_mark
 from apps.wan.shared.portal.rows import NAME
 from apps.wan.standby.portal.models import Standby
@@ -110,7 +107,4 @@ def gateway_revoke(device: Device) -> None:
     for pair in pairs:
         pair.probe_key_sealed = new_probe_key()
         pair.save(update_fields=["probe_key_sealed"])
-    shortcuts_end([gateway.pk])
-    access_revoke(gateway)
-    password_revoke(gateway)
     with_peers_mark([gateway.pk])

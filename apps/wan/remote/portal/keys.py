@@ -66,5 +66,9 @@ def _tunnelled(access: RemoteAccess) -> list[str]:
     pairs = list(access.gateway.pairs_a.prefetch_related("subnets"))
     routing = RoutingSpecs({access.gateway_id, *(pair.gateway_b_id for pair in pairs)})
     prefixes += [each for pair in pairs for each in (*pair.remote_prefixes, *routing.routed(pair))]
+    own = [access.network.prefixes[0]]
+    prefixes += [
+        each for peer in routing.ipsec_peers[access.gateway_id] if peer.serves(own) for each in peer.prefixes
+    ]
     networks = [ip_network(each) for each in of_version(4, prefixes) if not is_default_route(each)]
     return [str(each) for each in collapse_addresses(networks)]  # type: ignore[type-var]  # of one version

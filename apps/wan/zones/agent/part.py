@@ -15,6 +15,7 @@ from apps.wan.zones.agent.blocked_addresses import BlockedAddresses
 from apps.wan.zones.agent.blocked_frames import BlockedFrames
 from apps.wan.zones.agent.firewall_log import FirewallLog
 from apps.wan.zones.agent.list_sets import LIST_SETS
+from apps.wan.zones.agent.peer_zones import PeerZones
 from apps.wan.zones.agent.preview import ended_connections
 from apps.wan.zones.agent.rules import TABLE, Site, zone_tables
 from nfvportal.agent.guard import Guard
@@ -70,7 +71,10 @@ class ZonesPart(Part):
         neighbours = [each.address for each in state.settings.bgp.neighbours]
         peer = state.settings.standby.peer_address if state.settings.standby else ""
         pairs, ports = state.specs_of(state.described), state.settings.open_ports
-        return Site(state.settings.lan, pairs, neighbours, peer, lists=state.lists, open_ports=ports)
+        ipsec = PeerZones(state.settings.ipsec_peers)
+        return Site(
+            state.settings.lan, pairs, neighbours, peer, lists=state.lists, open_ports=ports, ipsec=ipsec
+        )
 
     def _install(self) -> None:
         if self._table.ensure(self._texts[0]):

@@ -21,12 +21,13 @@ PRESET_DENIALS: Final = {
     "guest": "this network reaches only the Internet",
     "closed": "only trusted networks of the site reach this network",
     "gateway": "this network may use only DHCP, DNS and ping of the gateway",
+    "peer": "only a rule that names it opens an IPsec peer",
     "blocked": "this host is blocked",
     "names": "this host may resolve no names",
     "resolver": "this network must use the gateway's resolver",
 }
 _WORDS: Final = ("any", "internet", "sites", "gateway")
-_NAMED: Final = re.compile(r"(zone|network|site|list):([a-z0-9][a-z0-9._-]{0,63})")
+_NAMED: Final = re.compile(r"(zone|network|peer|site|list):([a-z0-9][a-z0-9._-]{0,63})")
 # Their remote devices. The name of a person is that of a user, in lower case.
 PEOPLE: Final = ("person", "group")
 _PEOPLE: Final = re.compile(r"(person|group):([\w@.+-]{1,150})")
@@ -126,7 +127,8 @@ def _endpoint(field: str, text: str) -> Endpoint:
         if "%" not in text:
             return Endpoint("prefix", str(ip_network(text)))
     choices = (
-        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, site:NAME, list:NAME, person:NAME, group:NAME, "
+        f"{', '.join(_WORDS)}, zone:NAME, network:NAME, peer:NAME, site:NAME, list:NAME, "
+        "person:NAME, group:NAME, "
         "an address, or a prefix without host bits"
     )
     hint = f". {_WEBSITE_HINT}" if _WEBSITE.fullmatch(text[:256]) else ""

@@ -88,6 +88,14 @@ FEWEST = {
     "wan.standby_gateways": {"gateway": "gw-a", "device": None, "addresses": ["lan0=10.1.1.1/24"]},
     "wan.gateway_routing": {"gateway": "gw-b"},
     "wan.bgp_neighbours": {"gateway": "gw-b", "address": "10.2.0.9", "remote_as": 65001},
+    "wan.ipsec_peers": {
+        **AT_SHOP,
+        "name": "added",
+        "address": "198.51.100.7",
+        "key": SECRET,
+        "prefixes": ["172.30.0.0/24"],
+        "local_prefixes": ["10.11.1.0/24"],
+    },
     "wan.dhcp_reservations": {**AT_SHOP, "mac": "02:00:00:00:00:07", "address": "10.11.1.7"},
     "wan.port_forwards": {**AT_SHOP, "name": "added", "ports": "8443", "target": "10.11.1.7"},
     "wan.dynamic_dns": {
