@@ -34,7 +34,7 @@ socket-default vici
 
 
 class Firewall:
-    """It only responds."""
+    """It only responds, unless it is told to ``call``."""
 
     def __init__(self, socket: Path) -> None:
         self._socket = socket
@@ -63,7 +63,7 @@ class Firewall:
             local = {"auth": "pubkey", "certs": [issued.certificate]}
             remote = {"auth": "pubkey", "cacerts": [authority]}
             secret = "load-key", {"type": "any", "data": issued.private_key}
-        connection = {
+        self._connection = connection = {
             "version": 2,
             "proposals": [ike],
             "local": local | {"id": own_id},
@@ -79,6 +79,12 @@ class Firewall:
             vici.call("load-conn", {"office": connection})
             with contextlib.suppress(OSError):  # there may be none
                 vici.call("terminate", {"ike": "office", "force": "yes", "timeout": -1})
+
+    def call(self, address: str) -> None:
+        """Negotiate the first child SA with a peer."""
+        with Vici(self._socket) as vici:
+            vici.call("load-conn", {"office": self._connection | {"remote_addrs": [address]}})
+            vici.call("initiate", {"child": "networks0", "timeout": -1})
 
     def associations(self) -> list[dict]:
         """Return its established IKE SAs."""

@@ -1,4 +1,4 @@
-"""Part ``peers`` of suite ``wan``: remote access and direct tunnels, beside WireGuard that is configured by hand.
+"""Part ``peers`` of suite ``wan``: remote access, direct tunnels and IPsec, beside the same programs set up by hand.
 
 The bed is that of ``tests/bed/offices.py``. Throughput is one TCP stream without shapers or QoS, so the CPU limits it.
 For the times, relays then put the branches 10 ms apart, and 40 ms from their headquarters.
@@ -20,6 +20,7 @@ from tests.bed.bind import NAME, SECRET, name_server_start
 from tests.bed.direct import ROUTING, no_direct_path, wait_removed, wait_shown
 from tests.bed.faults import black_hole, cut
 from tests.bed.internet import WEB, masquerade
+from tests.bed.ipsec import KEY, firewall
 from tests.bed.laptops import Laptop, access_set_up, device_add
 from tests.bed.lines import Lines, line
 from tests.bed.network import NAME_SERVER, Host, add_machines, attach, inside, ip, on, socket_of
@@ -58,7 +59,7 @@ def peer_rows(options: BenchOptions) -> list[Row]:
         ann, file = Laptop(bed, "ann", 1), device_add(bed.operator.browser, GATEWAY, "ann", destination="any")
         bed.operator.wait_applied(GATEWAY)
         ann.connect(file)
-        rows = [*_rate_rows(bed, count), _follow_row(bed, count)]
+        rows = [*_rate_rows(bed, count), _follow_row(bed, count), *_ipsec_rows(bed, count)]
         with Lines() as lines:
             _delay(bed, lines)
             rows += _direct_rows(bed, count)
@@ -189,6 +190,47 @@ def _follow_row(bed: Bed, count: int) -> Row:
                     wait_until(lambda moved=moved: len(times_s) > moved, "the device is back")
                     gaps_s.append(longest_gap_s(times_s))
     return series("remote_gap_after_line_failure", gaps_s, "s", FOLLOW_GOAL_S)
+
+
+def _ipsec_rows(bed: Bed, count: int) -> list[Row]:
+    """The gateway connects to the site ``hand4``, and ``hand5`` to ``hand6``. All encrypt in userspace."""
+    operator, outside = bed.operator, {number: hand_site(number) for number in (4, 5, 6)}
+    office, server, gaps_s = "10.11.1.0/24", "10.34.1.2", []
+    with firewall("hand4") as partner, firewall("hand5") as caller, firewall("hand6") as called:
+        partner.configure(outside[4], GATEWAY, [(["10.34.1.0/24"], [office])])
+        called.configure("hand6", "hand5", [(["10.36.1.0/24"], ["10.35.1.0/24"])])
+        caller.configure("hand5", "hand6", [(["10.35.1.0/24"], ["10.36.1.0/24"])])
+        caller.call(outside[6])
+        peer = {"address": outside[4], "key": KEY, "prefixes": ["10.34.1.0/24"], "local_prefixes": [office]}
+        added = operator.call("wan/ipsec-peers", gateway=GATEWAY, name="acme", **peer)
+        rules = operator.row("wan/zone-policies", "paris")["rules"]
+        operator.change("wan/zone-policies", "paris", rules=[*rules, "allow network:lan to peer:acme"])
+
+        def wait_on_first_line() -> None:
+            wait_until(
+                lambda: [each["remote-host"] for each in partner.associations()] == [public("paris", 1)],
+                "line 1",
+            )
+            wait_until(lambda: connects("paris-host", "hand4-host", server, 80), "the tunnel works")
+
+        wait_on_first_line()
+        ways = {
+            "ours": lambda: download_mbps("paris-host", "hand4-host", server),
+            "by hand": lambda: download_mbps("hand5-host", "hand6-host", "10.36.1.2"),
+        }
+        rate = ratio_row("ipsec_rate_of_hand_made", count, ways)
+        for _ in range(count):
+            wait_on_first_line()
+            with probing(Host("paris-host"), Host("hand4-host"), server, 7004, is_echoed=True) as times_s:
+                time.sleep(1)
+                with black_hole("paris-isp1"):
+                    time.sleep(0.2)
+                    lost = len(times_s)
+                    wait_until(lambda lost=lost: len(times_s) > lost, "the tunnel is back")
+                    gaps_s.append(longest_gap_s(times_s))
+        operator.change("wan/zone-policies", "paris", rules=rules)
+        operator.delete(f"wan/ipsec-peers/{added['id']}")
+    return [rate, series("ipsec_gap_after_line_failure", gaps_s, "s", FOLLOW_GOAL_S)]
 
 
 def _delay(bed: Bed, lines: Lines) -> None:
