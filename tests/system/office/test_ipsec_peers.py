@@ -42,7 +42,7 @@ def values_on(page):
 def test_a_peer_is_closed_until_a_rule_names_it_and_survives_the_loss_of_a_line(operator, partner):
     path, own = peer_add(operator), host_of("paris")
     values = values_on(operator.page(path))
-    assert values["IKE proposals"][0] == "AES-256-GCM; SHA-256 or SHA-384; DH group 19 or 20 or 31 or 14"
+    assert values["IKE proposals"][0] == "AES-256-GCM; SHA-256 or SHA-384; DH group 19"
     networks = [(values["Your networks"], values["Our networks"])]
     partner.configure(*values["Your identity"], *values["Our identity"], networks)
     wait_tunnel(operator, state="up", uplink="wan1")

@@ -28,7 +28,9 @@ GROUPS: Final = {
     "modp4096": "16",
 }
 _DEFAULT_GROUPS: Final = "ecp256-ecp384-curve25519-modp2048"
+# Rekeying tries the first group. Libreswan drops the tunnel unless the IKE SA has that one, so it is offered alone.
 DEFAULT_IKE: Final = (
+    "aes256gcm16-sha256-sha384-ecp256",
     f"aes256gcm16-sha256-sha384-{_DEFAULT_GROUPS}",
     f"aes256-sha256-sha384-{_DEFAULT_GROUPS}",
 )
