@@ -90,13 +90,12 @@ def _tunnel_clean(peer: IpsecPeer, stem: str) -> None:
 def _tunnels_check(peer: IpsecPeer, others: Sequence[IpsecPeer]) -> None:
     """strongSwan distinguishes tunnels by the peer's address and identity."""
     ports = list(peer.gateway.uplinks.values_list("interface__name", flat=True))
-    if not ports:
-        raise InvalidInputError("gateway", f"{peer.gateway} needs an uplink first")
     known = [(other, each) for other in others for each in other.tunnels]
     for tunnel in peer.tunnels:
         if tunnel.uplink and tunnel.uplink not in ports:
             raise InvalidInputError(
-                f"{tunnel.stem}uplink", f"must be empty, or one of {', '.join(sorted(ports))}"
+                f"{tunnel.stem}uplink",
+                f"must be empty, or an uplink ({', '.join(sorted(ports)) or 'it has none'})",
             )
         for other, each in known:
             for name in ("address", "remote_id"):
