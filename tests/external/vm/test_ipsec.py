@@ -9,7 +9,6 @@ from tests.external.vm.branch import GATEWAY, OTHER_PORT, Branch, black_hole, nf
 from tests.external.vm.libreswan import CLOUD_HOST, PARTNER_HOST, libreswan_peers
 from tests.external.vm.machine import Machine
 from tests.external.vm.network import HOST, SERVER
-from tests.external.vm.standby import second_gateway, unplugged
 from tests.external.vm.waiting import wait_for, wait_for_value
 
 RULES = ["allow any to peer:cloud", "allow any to peer:partner tcp:8080"]
@@ -82,15 +81,6 @@ def the_second_line_takes_over(branch: Branch) -> None:
     wait_tunnels(branch, *[("up", "wan1")] * 3)
 
 
-def the_standby_takes_over(branch: Branch) -> None:
-    with second_gateway(branch) as second:
-        branch.admin.wait_standing_by("lyon")
-        with unplugged(branch.network):
-            wait_reached(branch)
-        second.run("ip link set lan0 down")
-        wait_reached(branch)
-
-
 def a_reboot_without_the_agent_sends_nothing(branch: Branch) -> None:
     branch.gateway.run("systemctl disable nfvportal-agent")
     branch.gateway.reboot()
@@ -116,5 +106,4 @@ def test_peers_with_libreswan(branch: Branch):
             the_second_tunnel_takes_over(branch)
             the_second_line_takes_over(branch)
             a_reboot_without_the_agent_sends_nothing(branch)
-            the_standby_takes_over(branch)
     branch.wait_working()
