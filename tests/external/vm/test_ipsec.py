@@ -9,6 +9,7 @@ from tests.external.vm.branch import GATEWAY, OTHER_PORT, Branch, black_hole, nf
 from tests.external.vm.libreswan import CLOUD_HOST, PARTNER_HOST, libreswan_peers
 from tests.external.vm.machine import Machine
 from tests.external.vm.network import HOST, SERVER
+from tests.external.vm.standby import second_gateway, unplugged
 from tests.external.vm.waiting import wait_for, wait_for_value
 
 RULES = ["allow any to peer:cloud", "allow any to peer:partner tcp:8080"]
@@ -92,6 +93,15 @@ def a_reboot_without_the_agent_sends_nothing(branch: Branch) -> None:
     wait_reached(branch)
 
 
+def the_standby_takes_over(branch: Branch) -> None:
+    with second_gateway(branch) as second:
+        branch.admin.wait_standing_by("lyon")
+        with unplugged(branch.network):
+            wait_reached(branch)
+        second.run("ip link set lan0 down")
+        wait_reached(branch)
+
+
 def test_peers_with_libreswan(branch: Branch):
     admin = branch.admin
     with nothing_unencrypted(branch), libreswan_peers(branch) as server:
@@ -106,4 +116,5 @@ def test_peers_with_libreswan(branch: Branch):
             the_second_tunnel_takes_over(branch)
             the_second_line_takes_over(branch)
             a_reboot_without_the_agent_sends_nothing(branch)
+            the_standby_takes_over(branch)
     branch.wait_working()
