@@ -149,13 +149,11 @@ MANIFEST = AppManifest(
                 "nsupdate": "bind9-dnsutils",
             },
             description="Router of a site: Internet access with failover, LAN, firewall and SD-WAN tunnels.",
-            requires="`wireguard-tools` for tunnels, and `wireguard-go` if the kernel has no WireGuard. "
-            "Optional: `keepalived`, `openssl` and `conntrackd` for a standby, `dnsmasq-base` for LAN networks, "
-            "`unbound` for web filters, "
-            "`ddclient`, `libio-socket-ssl-perl` and `bind9-dnsutils` for dynamic DNS, "
-            "`bird2` for BGP, "
-            "`charon-systemd` and `libstrongswan-standard-plugins` for IPsec peers, kernel MPTCP and "
-            "`nft_tproxy` for the TCP proxy, `nftables` for disjoint paths.",
+            requires="Tunnels: `wireguard-tools`, and `wireguard-go` without kernel WireGuard. "
+            "Standby: `keepalived`, `openssl`, `conntrackd`. LAN networks: `dnsmasq-base`. Web filters: `unbound`. "
+            "Dynamic DNS: `ddclient`, `libio-socket-ssl-perl`, `bind9-dnsutils`. BGP: `bird2`. "
+            "IPsec: `charon-systemd`, `libstrongswan-standard-plugins`. TCP proxy: kernel MPTCP, `nft_tproxy`. "
+            "Disjoint paths: `nftables`.",
         ),
         "wan.host": AgentRole(
             "apps.wan.bonding.agent.host:Host",

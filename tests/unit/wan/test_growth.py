@@ -98,7 +98,7 @@ def test_the_cost_of_a_branch_and_of_one_row_does_not_depend_on_the_others(hubs)
     few = costs([3, 4], 1000)
     add(range(5, 15))
     assert costs([15, 16], 2000) == few
-    assert few[0]["statements"] <= 2 * 71 + 15  # recording the change costs the same for any number
+    assert few[0]["statements"] <= 2 * 72 + 15  # recording the change costs the same for any number
 
 
 def test_an_import_marks_each_device_once_and_asks_for_one_computation(

@@ -187,3 +187,34 @@ def test_the_password_of_a_name_stays_with_its_server_and_a_failure_is_shown(adm
         "paris-gw", pairs=[], dynamic_name={"name": NAME["name"], "uplink": "wan1", "error": "badauth"}
     )
     assert admin.get(f"/api/v1/wan/{path}/").json()["report"]["error"] == "badauth"
+
+
+def test_a_member_without_a_password_cannot_sign_in_and_others_need_one(admin):
+    root = session_client("admin", name="root", is_superuser=True)
+    FormPage(root, "/config/objects/users/add/?role=member").save(name="carl")
+    assert not User.objects.get(username="carl").has_usable_password()
+    assert (
+        "Enter a password"
+        in FormPage(root, "/config/objects/users/add/").send(name="d", role="viewer").errors
+    )
+
+
+def test_pages_say_when_rules_and_devices_miss_each_other(admin, ann):
+    assert "phone of ann reaches no server" in own_add(ann).text
+    policy = post(
+        admin, "zone-policies", name="p", rules=["allow person:anne to any", "deny peer:acme to any"]
+    ).json()
+    post(admin, "lan-settings", gateway="paris-gw", zone_policy="p")
+    page = page_of(admin, "paris")
+    assert "until there is a user anne" in page
+    assert "this site has no IPsec peer acme" in page
+    assert "reaches no server" in ann.get(OWN).text
+    change(admin, f"zone-policies/{policy['id']}", rules=["allow person:ann to any"])
+    assert "reaches no server" not in ann.get(OWN).text
+
+
+def test_the_form_names_one_problem_and_warns_of_a_private_address(admin):
+    form = FormPage(admin, BASE)
+    assert "overlaps" in form.send(address="10.11.1.9/24").errors
+    assert "nfvremote" not in form.errors
+    assert "is a private address" in form.send(address="10.240.0.1/20", endpoint="192.168.1.2").text

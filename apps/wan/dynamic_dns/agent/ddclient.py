@@ -1,6 +1,7 @@
 """One update of a DNS name by ddclient, through one line."""
 
 import re
+import textwrap
 from pathlib import Path
 from typing import Final
 
@@ -62,10 +63,14 @@ class Ddclient:
         if found and not re.search("FAILED|FATAL|unable to determine", output) and address in ("", found[1]):
             return found[1]
         self.forget()  # or it would wait minutes before the next attempt
+        if "unable to determine" in output:
+            raise OSError(f"the address lookup {name.address_url} gives no address")
         words = re.sub(
             r"\b(FAILED|FATAL|WARNING):|.*failed closing.*", "", output.replace(name.password, "…")
         )
-        raise OSError(" ".join(words.split())[-MAX_ERROR_LENGTH:] or "ddclient gave no reason")
+        raise OSError(
+            textwrap.shorten(words, MAX_ERROR_LENGTH, placeholder=" …") or "ddclient gave no reason"
+        )
 
     def forget(self) -> None:
         """Remove the files, so that the next update is sent."""

@@ -113,9 +113,9 @@ class DynamicDnsPart(Part):
     def _set_report(self, report: Mapping[str, str]) -> None:
         if report != self._report:
             self._report, error = report, report.get("error")
-            fix = "Check its server and password on the site's WAN tab."
+            fix = "Check its settings under Dynamic DNS, on the site's WAN tab."
             failures = (
-                [Result("lan", "failed", f"{report['name']} cannot be updated: {error}", fix)]
+                [Result("lan", "failed", f"{report['name']} cannot be updated: {error.rstrip('.')}.", fix)]
                 if error
                 else []
             )

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
+from django.contrib.auth.models import User
 from django.http import HttpRequest
 
 from apps.wan.firewall.portal.specs import exceptions_of
@@ -86,6 +87,13 @@ def _remark(own: GatewayPanels, rule: ZoneRule, sites: set[str]) -> str:
     if missing := rule.names("site") - sites:
         effect = "applies to all sites" if rule.action == "deny" else "has no effect"
         return f"There is no site {min(missing)}, so this rule {effect}."
+    if (named := rule.names("peer")) and (
+        missing := named.difference(each.name for each in own.gateway.ipsec_peers.all())
+    ):
+        return f"No effect: this site has no IPsec peer {min(missing)}."
+    for name in rule.names("person"):
+        if not User.objects.filter(username__iexact=name).exists():
+            return f"No effect until there is a user {name}."
     if empty := empty_lists(rule.names("list")):
         return f"No effect: the list {empty[0]} has no entries yet."
     return rule.comment

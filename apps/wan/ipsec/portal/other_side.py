@@ -71,5 +71,7 @@ def _public_addresses(peer: IpsecPeer) -> dict[str, str]:
         held = [address for name, address in shared if name == port] or uplink.interface.addresses
         own = (each.ip for each in map(ip_interface, (one for one in held if ":" not in one)))
         known = routing.public_address_of(port) or next((str(each) for each in own if each.is_global), "")
-        found[port] = f"{known} ({port})" if known else f"Unknown ({port}): set the uplink's public address"
+        found[port] = (
+            f"{known} ({port})" if known else f"Unknown ({port}): enter its public address on the WAN tab"
+        )
     return found

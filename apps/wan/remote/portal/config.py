@@ -1,5 +1,6 @@
 """The configuration sections of remote access."""
 
+import re
 from collections.abc import Iterator, Sequence
 
 from django.conf import settings
@@ -8,9 +9,11 @@ from django.db.models import QuerySet
 from django.db.models.functions import Lower
 from django.template.defaultfilters import pluralize
 
+from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.remote.portal.api import PeopleGroupSerializer, RemoteAccessSerializer
 from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevice
 from apps.wan.remote.portal.services import access_delete, access_save, group_delete, group_save
+from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_section import GatewaySection
 from apps.wan.zones.engine.rules import rules_of
 from nfvportal.portal.config.models import ChangeRecord
@@ -47,7 +50,12 @@ class Access(GatewaySection):
 
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
-        """Warn of what the files of existing devices lack, and of rules for a person who is no user."""
+        """Warn of a private endpoint, of what the files of devices lack, and of rules for a person who is no user."""
+        for endpoint in (
+            each.after.get("endpoint", "") for each in records if each.section == "wan.remote_access"
+        ):
+            if re.fullmatch(r"[\d.]+", endpoint) and containing(endpoint, PRIVATE):
+                yield f"{endpoint} is a private address, which devices on the Internet cannot reach."
         for each in (
             each for each in records if each.section == "wan.remote_access" and each.action == "update"
         ):

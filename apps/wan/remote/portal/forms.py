@@ -21,12 +21,14 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.notations import with_prefix_length
 from nfvportal.portal.audit.journal import journal
 from nfvportal.portal.config.changes.forms import SectionForm
+from nfvportal.portal.config.outcome import Problem
 from nfvportal.portal.config.section import Edit
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.pages.form_layout import PageForm, Step
 from nfvportal.portal.web.pages.widgets import SuggestingInput
 
 NETWORK_NAME: Final = "remote"
+_DESTINATIONS: Final = "Give one address such as 10.11.1.20, a prefix, network:NAME or site:NAME."
 MAX_SUGGESTED: Final = 500
 
 
@@ -62,6 +64,11 @@ class AccessForm(SectionForm):
             *super().edits(),
             Edit("wan.networks", None, {**network, "zone": ISOLATED, "has_dhcp": False}),
         ]
+
+    def show_problem(self, problem: Problem) -> None:
+        """Leave out that the network is missing, which follows from its own problem."""
+        if self._network or REMOTE_INTERFACE not in problem.message:
+            super().show_problem(problem)
 
     def deletion(self) -> list[Edit]:
         """Also delete the network."""
@@ -165,9 +172,13 @@ class DeviceForm(PageForm):
     def _allow(self, owner: User, actor: User) -> None:
         destination, gateway = self.cleaned_data["destination"], self._access.gateway
         if len(destination.split()) != 1:
-            raise InvalidInputError("destination", "Give one address, prefix or network.")
+            raise InvalidInputError("destination", _DESTINATIONS)
         line = f"allow person:{owner.username} to {destination}"
-        for name in parse_rule("destination", line).names("network"):
+        try:
+            named = parse_rule("destination", line).names("network")
+        except InvalidInputError as error:
+            raise InvalidInputError("destination", _DESTINATIONS) from error
+        for name in named:
             if not gateway.lan_networks.filter(name=name).exists():
                 raise InvalidInputError("destination", f"This site has no network {name}.")
         rule = str(parse_rule("services", f"{line} {self.cleaned_data['services']}"))

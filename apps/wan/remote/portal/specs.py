@@ -7,10 +7,11 @@ from ipaddress import IPv4Network, collapse_addresses
 
 from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE, Listener, RemotePeer
+from apps.wan.lan.portal.selectors import LanStatus
 from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevice
 from apps.wan.remote.portal.selectors import entitled_devices
 from apps.wan.shared.engine.site_prefixes import containing
-from apps.wan.zones.engine.rules import PEOPLE, Endpoint
+from apps.wan.zones.engine.rules import ISOLATED, PEOPLE, Endpoint, rules_of
 from nfvportal.portal.accounts.sealing import can_unseal, unseal
 from nfvportal.portal.accounts.users import sso_groups
 from nfvportal.portal.inventory.models import Device
@@ -83,3 +84,18 @@ def _members(names: Collection[str], user_ids: Collection[int]) -> defaultdict[s
 
 def _prefixes(addresses: Iterable[str]) -> tuple[str, ...]:
     return tuple(map(str, collapse_addresses(map(IPv4Network, addresses))))
+
+
+def has_allowing_rule(device: RemoteDevice) -> bool:
+    """Whether a rule of its site allows it anything."""
+    policy = LanStatus(device.access.gateway).settings.zone_policy
+    sources = {each.source for each in rules_of(policy.rules if policy else ()) if each.action == "allow"}
+    general = {Endpoint("any"), Endpoint("zone", ISOLATED), Endpoint("network", device.access.network.name)}
+    general.add(Endpoint("site", device.access.gateway.site.name))
+    prefixes = [each.value for each in sources if each.kind == "prefix"]
+    prefixes += [
+        own
+        for _, each in _people([each for each in sources if each.kind in PEOPLE], [device])
+        for own in each
+    ]
+    return bool(sources & general or containing(device.address, prefixes))

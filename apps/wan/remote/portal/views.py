@@ -1,7 +1,7 @@
 """The pages of remote access: its block on a site's tab Security, a user's own devices, and a device's file."""
 
 from base64 import b64encode
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, cast
 
@@ -29,6 +29,7 @@ from apps.wan.remote.portal.selectors import (
     self_service_sites,
 )
 from apps.wan.remote.portal.services import key_replace
+from apps.wan.remote.portal.specs import has_allowing_rule
 from apps.wan.shared.portal.gateway_panels import editable_gateway, numbered_gateways
 from apps.wan.zones.engine.rules import rules_of
 from nfvportal.common.errors import InvalidInputError
@@ -202,7 +203,8 @@ def own_devices(request: HttpRequest) -> HttpResponse:
         return issued
     rows = list(device_statuses(device_list().filter(owner=request.user.pk)))
     table = Table("devices", "Your devices", OWN_COLUMNS, rows, "You have no devices yet.")
-    return render(request, "wan/vpn/own.html", {"form": form, "table": table, "can_add": bool(sites)})
+    context = {"form": form, "table": table, "can_add": bool(sites)}
+    return render(request, "wan/vpn/own.html", context | {"notices": _without_rules(row[0] for row in rows)})
 
 
 @role_required(Role.MEMBER, by_site=True)
@@ -250,7 +252,7 @@ def _issued_page(
         "file_name": f"{site.name[:15]}.conf",  # wg-quick names the interface after it
         "file_url": f"data:application/octet-stream;base64,{b64encode(file.encode()).decode()}",
         "code": _code(file) if len(file) <= MAX_CODE_BYTES else "",
-        "notices": _delays(device.access),
+        "notices": [*_delays(device.access), *_without_rules([device])],
         "back": back,
         "manual": MANUAL,
     }
@@ -263,6 +265,14 @@ def _delays(access: RemoteAccess) -> Sequence[str]:
         if LanStatus(access.gateway).is_online
         else [f"{access.gateway} is offline. This file works once it is back."]
     )
+
+
+def _without_rules(devices: Iterable[RemoteDevice]) -> list[str]:
+    return [
+        f"{each} reaches no server at {each.access.gateway.site} until an administrator adds a zone rule for it."
+        for each in devices
+        if not has_allowing_rule(each)
+    ]
 
 
 def _code(file: str) -> str:

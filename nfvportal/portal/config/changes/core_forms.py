@@ -6,8 +6,10 @@ from django import forms
 from django.contrib import messages
 from django.contrib.auth.models import User
 from django.contrib.auth.password_validation import validate_password
+from django.core.exceptions import ValidationError
 from django.http import HttpRequest, HttpResponse
 
+from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.config.changes.edits import Applied
 from nfvportal.portal.config.changes.forms import SectionForm
@@ -34,14 +36,14 @@ class UserForm(SectionForm):
         help_text = "At least 10 characters." + (
             " Leave it empty to keep the stored one." if self.row else ""
         )
-        self.add_step(
-            "Login", password=SecretField(required=self.row is None, strip=False, help_text=help_text)
-        )
+        self.add_step("Login", password=SecretField(required=False, strip=False, help_text=help_text))
 
     def clean_password(self) -> Any:
         """Apply the portal's password rules."""
         if password := self.cleaned_data["password"]:
             validate_password(password, self.row or User(username=self.cleaned_data.get("name", "")))
+        elif self.row is None and self.data.get("role") != Role.MEMBER:
+            raise ValidationError("Enter a password. Only a member can do without one.")
         return password
 
     def finish(self, applied: Applied) -> None:

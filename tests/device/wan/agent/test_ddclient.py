@@ -87,3 +87,8 @@ def test_nsupdate_gets_the_short_ttl_whatever_perls_hash_order(tmp_path, monkeyp
             Ddclient(tmp_path).update(name, f"192.0.2.{seed}")
     sent = (tmp_path / "sent").read_text()
     assert sent.count("server 127.0.0.1 5353\nzone example.com.\n") == sent.count(" 10 A 192.0.2.") == 12
+
+
+def test_a_failed_address_lookup_is_named(provider, tmp_path):
+    with pytest.raises(OSError, match=r"^the address lookup https://127\.0\.0\.1:9/ gives no address$"):
+        Ddclient(tmp_path).update(replace(provider[0], address_url="https://127.0.0.1:9/"), "")

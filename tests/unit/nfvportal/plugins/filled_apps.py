@@ -220,7 +220,8 @@ def lan_fill(actor):
         zone="isolated",
         has_dhcp=False,
     )
-    access_save(access=RemoteAccess(gateway=gateway), fields={"endpoint": "vpn.example.com"}, actor=actor)
+    access = {"endpoint": "vpn.example.com", "is_full_tunnel": True, "is_self_service": False}
+    access_save(access=RemoteAccess(gateway=gateway), fields=access, actor=actor)
     group_save(group=PeopleGroup(), fields={"name": "staff", "sso_group": "Staff"}, actor=actor)
     name = {
         "name": "vpn.example.com",
