@@ -220,7 +220,7 @@ def lan_fill(actor):
         zone="isolated",
         has_dhcp=False,
     )
-    access = {"endpoint": "vpn.example.com", "is_full_tunnel": True, "is_self_service": False}
+    access = {"endpoint": "vpn.example.com", "is_full_tunnel": True}
     access_save(access=RemoteAccess(gateway=gateway), fields=access, actor=actor)
     group_save(group=PeopleGroup(), fields={"name": "staff", "sso_group": "Staff"}, actor=actor)
     name = {

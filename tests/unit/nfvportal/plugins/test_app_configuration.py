@@ -59,6 +59,8 @@ def specs():
                 del link["key"]
         for tunnel in (each for peer in spec.get("ipsec_peers", ()) for each in peer["tunnels"]):
             del tunnel["number"]
+        for listener in spec.get("listeners", ()):
+            del listener["private_key"]
         text = json.dumps(spec, sort_keys=True)
         for name, path in Chain.objects.exclude(path=None).values_list("name", "path"):
             text = re.sub(rf'(?<="path": ){path}\b|"{path}"(?=: 1}})', name, text)
