@@ -105,7 +105,7 @@ def test_nats_that_change_ports(bed, operator):
         wait_shown(operator, "via headquarters", "get no answer")
         with session(LYON, NICE, host_of("nice")) as ends:
             exchange(*ends)
-        rebuilt("random", "")
+        rebuilt("random", "")  # it forwards all ports, but also sends from random ones
         wait_shown(operator, "direct")
         rebuilt("to :20000-20999", "to :21000-21999")  # another port, but one for all destinations
         wait_shown(operator, "direct")

@@ -15,6 +15,7 @@ from apps.wan.direct.engine.path_watch import PathWatch
 from apps.wan.formats.direct_spec import (
     CONNECTING,
     DIRECT,
+    DIRECT_PORT,
     FAILED,
     NO_ANSWER,
     DirectPeer,
@@ -97,13 +98,15 @@ class Calls:
 
     def _enter(self, call: _Call, phase: Phase) -> None:
         peer, call.path.is_dialling = call.path.peer, False
-        if call.phase is None or phase is Phase.PAUSE:
+        is_turn = Phase.DIAL_FORWARDED in (call.phase, phase) and peer.port != DIRECT_PORT
+        if call.phase is None or phase is Phase.PAUSE or is_turn:
             self._interface.hang_up(peer)
         if phase is Phase.PRIME:
             nat.prime(peer.host, peer.port)
-        elif phase is Phase.DIAL:
-            self._interface.dial(peer)
-        call.phase, call.path.is_dialling = phase, phase is Phase.DIAL
+        elif phase is not Phase.PAUSE:
+            self._interface.dial(peer, DIRECT_PORT if phase is Phase.DIAL_FORWARDED else peer.port)
+            call.path.is_dialling = True
+        call.phase = phase
 
     def states(self) -> Mapping[int, str]:
         """Return the state of each peer with a tunnel, by its number."""

@@ -112,12 +112,12 @@ class DirectInterface:
         self.source = ""
 
     @staticmethod
-    def dial(peer: DirectPeer) -> None:
+    def dial(peer: DirectPeer, port: int) -> None:
         """Tell WireGuard where the peer is, unless the peer has already come from somewhere."""
         if not any(
             each.key == peer.identity and each.endpoint for each in wireguard.read(DIRECT_INTERFACE).peers
         ):
-            wireguard.peer_set(DIRECT_INTERFACE, peer.identity, _allowed(peer), f"{peer.host}:{peer.port}")
+            wireguard.peer_set(DIRECT_INTERFACE, peer.identity, _allowed(peer), f"{peer.host}:{port}")
 
     @staticmethod
     def hang_up(peer: DirectPeer) -> None:

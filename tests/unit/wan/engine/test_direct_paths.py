@@ -35,4 +35,5 @@ def test_both_ends_prime_before_either_dials_and_pause_until_nats_forget():
     ticks = [[phase_at(tick / 10, is_first=each) for tick in range(1000)] for each in (True, False)]
     assert [each.index(Phase.DIAL) for each in ticks] == [3, 7]
     assert all(each[0] is each[499] is Phase.PRIME for each in ticks)
+    assert ticks[0][30] is ticks[1][30] is Phase.DIAL_FORWARDED
     assert ticks[0][:500].count(Phase.PAUSE) > 300
