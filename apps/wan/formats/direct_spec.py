@@ -38,11 +38,12 @@ def probe_address(number: int) -> str:
     return str(PROBE_NETWORK[number])
 
 
-def check_idle_time(text: str) -> None:
-    """Raise ``InvalidInputError`` for a wrong value of ``DIRECT_IDLE_S``."""
+def check_idle_time(text: str) -> str:
+    """Return a number of seconds. Raises ``InvalidInputError``."""
     low_s, high_s = IDLE_RANGE_S
     if not (text.isascii() and text.isdigit() and low_s <= int(text) <= high_s):
         raise InvalidInputError("", f"must be a whole number from {low_s} to {high_s}")
+    return text
 
 
 @dataclass(frozen=True, slots=True)

@@ -81,5 +81,5 @@ def test_a_branch_takes_the_direct_path(branch: Branch):
             wait_for_value(lambda: seen_as(host, HOST), NICE_HOST, "the headquarters carries the traffic")
             branch.gateway.run("kill -CONT $(systemctl show -P MainPID nfvportal-agent)")
             wait_for_value(paths, ["direct"], "the path is direct again")
-        admin.delete(f"wan/site-pairs/{admin.row('wan/site-pairs', 'nice')['id']}")
-    admin.delete_device("nice-gw")
+    path = f"/api/v1/inventory/sites/{admin.row('inventory/sites', 'nice')['id']}/removal/"
+    assert admin.browser.request("POST", path, b"{}", "application/json", "*")[0] == 200
