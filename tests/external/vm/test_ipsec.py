@@ -94,10 +94,13 @@ def a_reboot_without_the_agent_sends_nothing(branch: Branch) -> None:
 
 
 def the_standby_takes_over(branch: Branch) -> None:
+    """The native standby encrypts in userspace, with selectors that ``cloud`` refuses. The machine then takes over both."""
     with second_gateway(branch) as second:
         branch.admin.wait_standing_by("lyon")
         with unplugged(branch.network):
-            wait_reached(branch)
+            wait_for_value(
+                lambda: seen_as(branch.network.host, PARTNER_HOST), HOST, "the standby has the partner"
+            )
         second.run("ip link set lan0 down")
         wait_reached(branch)
 
