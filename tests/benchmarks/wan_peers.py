@@ -42,6 +42,15 @@ from tests.support.waiting import wait_until
 
 GATEWAY, DEVICE_COUNT = "paris-gw", 2000
 RATE_GOAL, LIVE_GOAL_S, DIRECT_GOAL_S, FOLLOW_GOAL_S = 0.9, 2.0, 5.0, 15.0
+# Faster than 2,000 requests. The addresses follow that of the first device.
+CROWD = """
+INSERT INTO wan_remotedevice
+    (access_id, owner_id, name, public_key, address, key_number, issued_at, origin, rx_bytes, tx_bytes, counters)
+SELECT access.id, person.id, 'device ' || at, encode(sha256(at::text::bytea), 'base64'),
+    host('10.240.0.2'::inet + at), 0, now(), '', 0, 0, '{}'
+FROM wan_remoteaccess AS access, generate_series(1, %s) AS at
+JOIN auth_user AS person ON person.username = 'person' || at / 10 WHERE at > 1 ORDER BY at
+"""
 STREAM_S, BROKEN_S = 5, 3
 
 
@@ -307,8 +316,8 @@ def _crowd_rows(bed: Bed, total: int, count: int) -> list[Row]:
             "wan/remote-devices", gateway=GATEWAY, owner=people[at // 10], name=f"device {at}"
         )
 
-    for at in range(1, total - count):
-        add(at)
+    bed.portal.ask(CROWD, total - count - 1)
+    add(0)
     operator.wait_applied(GATEWAY)
     times_s = []
     with subprocess.Popen(

@@ -94,7 +94,7 @@ def a_reboot_without_the_agent_sends_nothing(branch: Branch) -> None:
 
 
 def the_standby_takes_over(branch: Branch) -> None:
-    """The native standby encrypts in userspace, with selectors that ``cloud`` refuses. The machine then takes over both."""
+    """The native standby encrypts in userspace, with selectors that ``cloud`` refuses. The machine takes both."""
     with second_gateway(branch) as second:
         branch.admin.wait_standing_by("lyon")
         with unplugged(branch.network):

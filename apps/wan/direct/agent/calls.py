@@ -98,8 +98,7 @@ class Calls:
 
     def _enter(self, call: _Call, phase: Phase) -> None:
         peer, call.path.is_dialling = call.path.peer, False
-        is_turn = Phase.DIAL_FORWARDED in (call.phase, phase) and peer.port != DIRECT_PORT
-        if call.phase is None or phase is Phase.PAUSE or is_turn:
+        if call.phase is not Phase.PRIME:
             self._interface.hang_up(peer)
         if phase is Phase.PRIME:
             nat.prime(peer.host, peer.port)
