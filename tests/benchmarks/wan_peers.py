@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 
-from apps.wan.remote.portal.keys import new_private_key, public_key_of
 from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.agents import Bed, new_bed
 from tests.bed.bind import NAME, SECRET, name_server_start
@@ -96,7 +95,7 @@ def ratio_row(figure: str, count: int, ways: Mapping[str, Callable[[], float]]) 
 
 
 def download_mbps(client: str, server: str, address: str) -> int:
-    with subprocess.Popen(inside(server, "iperf3", "-s1"), stdout=subprocess.DEVNULL):
+    with subprocess.Popen(inside(server, "timeout", "60", "iperf3", "-s1"), stdout=subprocess.DEVNULL):
         wait_until(lambda: ":5201" in on(server, "ss -Htln"), "iperf3 listens")
         report = json.loads(on(client, f"iperf3 -JR -O1 -t{STREAM_S} -c {address}"))
     return round(report["end"]["sum_received"]["bits_per_second"] / 1e6)
@@ -126,7 +125,7 @@ def hand_site(number: int) -> str:
 
 def _by_hand(bed: Bed) -> None:
     """Connect the laptop ``hand`` and the site ``hand2`` to ``hand1``, with ``wg-quick``."""
-    keys = {name: new_private_key() for name in ("hand1", "hand2", "hand")}
+    keys = {name: run("wg", "genkey").strip() for name in ("hand1", "hand2", "hand")}
     networks = {"hand1": "10.31.1.0/24", "hand2": "10.32.1.0/24", "hand": "10.33.1.2/32"}
     endpoint, _ = hand_site(1), hand_site(2)
 
@@ -134,7 +133,11 @@ def _by_hand(bed: Bed) -> None:
         lines = ["[Interface]", f"PrivateKey = {keys[own]}", "ListenPort = 51820", "MTU = 1420"]
         lines += [f"Address = {networks[own]}"] * (own == "hand")
         for each in peers:
-            lines += ["[Peer]", f"PublicKey = {public_key_of(keys[each])}", f"AllowedIPs = {networks[each]}"]
+            lines += [
+                "[Peer]",
+                f"PublicKey = {run('wg', 'pubkey', input=keys[each]).strip()}",
+                f"AllowedIPs = {networks[each]}",
+            ]
             lines += [f"Endpoint = {endpoint}:51820"] * (each == "hand1")
         return "\n".join([*lines, ""])
 

@@ -81,6 +81,11 @@ def test_a_person_reaches_one_server_until_the_device_is_revoked(bed, operator):
     assert ":31821" in file
     assert ":31820" not in on(GATEWAY, "ss -Huln")
 
+    on(GATEWAY, "ip link delete nfvremote-1")
+    wait_until(lambda: "allowed ips" in on(GATEWAY, "wg show"), "the agent restores the interface")
+    bob.connect()
+    wait_reaches(bob)
+
     # The gateway ends a device by its own clock.
     bed.portal.ask("UPDATE wan_remotedevice SET issued_at = now() - interval '1 day' + interval '4 s'")
     operator.change("wan/remote-access", {"gateway": GATEWAY}, lifetime_days=1)

@@ -8,6 +8,7 @@ interfaces, before the IP stack sees them. Both ends have one MAC address and us
 """
 
 from collections.abc import Collection, Sequence
+from socket import if_nametoindex
 from typing import Final
 
 from apps.wan.formats.remote_spec import HIDDEN_PREFIX, MTU_BYTES, REMOTE_INTERFACE, Listener
@@ -21,8 +22,6 @@ from nfvportal.datapath.linux.sysctls import ensure_sysctl, read_sysctl
 TABLE: Final = "nfvportal_wan_remote"
 FAR_END: Final = f"{HIDDEN_PREFIX}end"
 _MAC: Final = "02:6e:66:76:00:01"
-# Without ARP, the next hop's address has no effect.
-_FORWARD: Final = 'meta protocol ip fwd ip to 169.254.0.1 device "{}"'
 
 
 def tunnel_of(slot: int) -> str:
@@ -67,12 +66,17 @@ def _rules(listeners: Sequence[Listener]) -> str:
     parts, towards = [], []
     for at, each in reversed(list(enumerate(listeners))):
         name, devices = tunnel_of(each.slot), f"devices{each.slot}"
-        parts.append(chain(f"from{each.slot}", REMOTE_INGRESS.on(name), _FORWARD.format(FAR_END), "drop"))
+        parts.append(chain(f"from{each.slot}", REMOTE_INGRESS.on(name), _forward(FAR_END), "drop"))
         if at:
             parts.append(named_set(devices, "ipv4_addr", [peer.address for peer in each.peers]))
-        towards.append(f"ip daddr @{devices} " * bool(at) + _FORWARD.format(name))
+        towards.append(f"ip daddr @{devices} " * bool(at) + _forward(name))
     parts.append(chain("to_devices", REMOTE_INGRESS.on(FAR_END), *towards, "drop"))
     return "\n".join([f"table netdev {TABLE} {{", *parts, "}\n"])
+
+
+def _forward(name: str) -> str:
+    """The kernel keeps the index, so the rule must change with it. Without ARP, the next hop has no effect."""
+    return f"meta protocol ip fwd ip to 169.254.0.1 device {if_nametoindex(name)}"
 
 
 def _ip(verb: str, name: str, *words: str) -> None:

@@ -55,7 +55,7 @@ def create(name: str, *, is_urgent: bool = True) -> None:
     except CommandTimeoutError:
         raise  # the module may still be loading, and the tunnel would stay in user space
     except OSError:
-        threads = max(LEAST_THREADS, len(os.sched_getaffinity(0)))
+        threads = max(LEAST_THREADS * is_urgent, len(os.sched_getaffinity(0)))
         try:
             start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, is_urgent=is_urgent)
         except OSError as error:
