@@ -1,5 +1,7 @@
 """One office with every default, which then becomes a headquarters. ``tests/timing`` has its gaps and delays."""
 
+from collections import Counter
+
 from tests.bed.faults import black_hole
 from tests.bed.internet import WEB
 from tests.bed.network import Host, socket_of
@@ -28,11 +30,18 @@ def causes(operator):
     return [(row["kind"], row["subject"]) for row in operator.rows("alarms?state=open") if row["is_active"]]
 
 
+def failures(operator):
+    """The report also has those of earlier scenarios."""
+    links = operator.wait(lambda: operator.get("wan/report")["links"], "the first measurements arrive")
+    return Counter({row["link"]: row["failure_count"] for row in links if row["down_s"]})
+
+
 def test_a_host_browses_and_a_failed_line_is_one_alarm_that_the_report_counts(operator):
     wait_until(resolves, "the host resolves a name")
     line = {public("paris", 1): 1, public("paris", 2): 2}[seen_as(HOST, SERVER, WEB)]
     port, other = f"wan{line}", 3 - line
     assert causes(operator) == []
+    earlier = failures(operator)
     with black_hole(f"paris-isp{line}"):
         wait_until(lambda: seen_as(HOST, SERVER, WEB) == public("paris", other), "the other line takes over")
         wait_uplinks(operator, "paris", **{port: "down", f"wan{other}": "up"})
@@ -42,11 +51,7 @@ def test_a_host_browses_and_a_failed_line_is_one_alarm_that_the_report_counts(op
         ]
     wait_uplinks(operator, "paris", wan1="up", wan2="up")
     assert len(operator.rows("alarms")) == 1
-
-    links = operator.wait(lambda: operator.get("wan/report")["links"], "the first measurements arrive")
-    assert [(row["link"], row["failure_count"]) for row in links if row["down_s"]] == [
-        (f"paris-gw:{port}", 1)
-    ]
+    assert failures(operator) - earlier == {f"paris-gw:{port}": 1}
 
 
 def test_the_checks_and_tools_know_each_uplink(operator):
