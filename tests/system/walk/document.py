@@ -1,5 +1,7 @@
 """A state as a configuration file."""
 
+from tests.bed.ipsec import KEY
+from tests.bed.partner import ADDRESS, NETWORK
 from tests.system.walk.state import (
     AGGREGATE,
     BACKUP,
@@ -24,12 +26,13 @@ KEYS = {  # the sections in the order in which they can be created, and the key 
     "block_lists": ("name",),
     "devices": ("name",), "wan.uplinks": ("gateway", "interface"), "links": ("name",),
     "wan.networks": ("gateway", "name"), "wan.site_pairs": ("name",), "wan.wan_settings": ("gateway",),
-    "wan.remote_access": ("gateway",), "wan.people_groups": ("name",),
+    "wan.remote_access": ("gateway",), "wan.people_groups": ("name",), "wan.ipsec_peers": ("gateway", "name"),
     "wan.gateway_routing": ("gateway",), "wan.zone_policies": ("name",), "wan.lan_settings": ("gateway",),
     "wan.port_forwards": ("gateway", "name"), "chains.attachment_points": ("device",), "chains.appliances": ("name",),
     "chains.chains": ("name",), "slices.slices": ("name",), "wan.dhcp_reservations": ("gateway", "mac"),
     "wan.standby_gateways": ("gateway",),
 }  # fmt: skip
+SERVED = "10.11.0.0/16"  # what the IPsec peer routes to b1
 # A branch has these objects without naming them.
 IMPLIED = ("wan.uplinks", "wan.wan_settings")
 # What the manual says that an omitted field is. A pair that returns finds those of its gateway as they were.
@@ -77,7 +80,9 @@ def file_between(before, after):
     found = {section: [] for section in KEYS}
     for key, row in keyed(document(after)).items():
         found[key[0]].append(row if key in stored else without_defaults(key[0], row, not before))
-    return found
+    for row in found["wan.ipsec_peers"]:
+        row["key"] = {"env": "KEY"}
+    return found | {"secrets": {"KEY": KEY}}
 
 
 def function(site, word):
@@ -120,6 +125,9 @@ def document(state):
     direct = "uninspected" if state["hq.direct"] else "off"
     add("wan.gateway_routing", gateway="hq", connects_branches=state["hq.connects"], direct_tunnels=direct)
     add("wan.people_groups", name="staff", members=["admin"])
+    if state["b1.peer"]:
+        networks = {"prefixes": [NETWORK], "local_prefixes": [SERVED]}
+        add("wan.ipsec_peers", gateway="b1", name="acme", address=ADDRESS, key=KEY, **networks)
     if state["b1.r"]:
         own = {"address": f"{address(state, LAPTOP, last=1)}/24", "zone": "isolated", "has_dhcp": False}
         add("wan.networks", gateway="b1", name="r", interface="nfvremote", **own)

@@ -1,6 +1,6 @@
 """What the manual says of each flow. It imports nothing from the product.
 
-Sources: ``docs/wan/{lan,internet,routing,remote-access}.md`` and ``docs/chains/{attachment,concepts}.md``.
+Sources: ``docs/wan/{lan,internet,routing,remote-access,ipsec}.md`` and ``docs/chains/{attachment,concepts}.md``.
 """
 
 import itertools
@@ -14,6 +14,8 @@ from tests.system.walk.state import (
     HQ_LINES,
     HTTP,
     LAPTOP,
+    PEER,
+    PEER_NAME,
     PEOPLE,
     SITES,
     SSH,
@@ -104,6 +106,8 @@ class Model:
             found |= self.from_providers(site)
         if laptop_endpoint(state):
             found |= self.from_laptop(services)
+        if state["b1.peer"]:
+            found |= self.with_peer(services)
         return {flow: outcome for flow, outcome in found.items() if outcome.server != "?"}
 
     def from_laptop(self, services):
@@ -115,6 +119,16 @@ class Model:
                 found[flow] = self.to_internet(flow) if server == "web" else self.to_host(flow, server)
         flow = Flow(LAPTOP, source, address(self.state, LAPTOP, last=1), "tcp", TCP)
         return found | {flow: self.to_gateway(flow)}
+
+    def with_peer(self, services):
+        """Return the outcomes between the hosts of b1 and its IPsec peer, in both directions."""
+        found = {}
+        for host, service in itertools.product(("b1a", "b1b"), services):
+            for client, server in itertools.permutations((host, PEER)) if network(self.state, host) else ():
+                flow = Flow(client, address(self.state, client), address(self.state, server), *service)
+                passes = self.allow(("b1",), flow, server)
+                found[flow] = Outcome(server if passes else None, (flow.source,), ("b1",) * (server == PEER))
+        return found
 
     def entries(self, site):
         """Return the public addresses at which a site could publish a port."""
@@ -166,6 +180,8 @@ class Model:
     def matches(self, site, word, end, its_address):
         if "gateway" in (word, end):
             return word == end
+        if end == PEER:
+            return word in ("any", PEER_NAME)
         names = ["internet", "list:web"] if end == "web" else [f"site:{end[:2]}"]
         if end != "web":
             names += [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
@@ -173,15 +189,21 @@ class Model:
 
     def rules_from(self, site, flow):
         for action, source, _, destination, *services in map(str.split, self.state[f"{site}.rules"]):
-            if self.matches(site, source, flow.client, flow.source):
+            opens_peer = flow.client != PEER or source == PEER_NAME
+            if self.matches(site, source, flow.client, flow.source) and (opens_peer or action == "deny"):
                 yield action == "allow", destination, services
 
     def rule_verdict(self, site, flow, server):
         for is_allowed, destination, services in self.rules_from(site, flow):
             is_service = not services or {flow.protocol, f"{flow.protocol}:{flow.port}"} & set(services)
-            if is_service and self.matches(site, destination, server, flow.destination):
+            opens_peer = server != PEER or destination == PEER_NAME
+            if (
+                is_service
+                and self.matches(site, destination, server, flow.destination)
+                and (opens_peer or not is_allowed)
+            ):
                 return is_allowed
-        return None
+        return False if PEER in (flow.client, server) else None
 
     def gets_public_names(self, site, flow):
         for is_allowed, destination, services in self.rules_from(site, flow):

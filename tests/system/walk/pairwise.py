@@ -117,7 +117,8 @@ def configurations():
                 }
             state |= {f"{site}.{name}": value for name, value in own.items() if name != "via"}
         if number % 2:
-            state |= {"b1.r": REMOTE_NETWORK, "b1.rules": [*state["b1.rules"], "allow group:staff to any"]}
+            rules = ["allow group:staff to any", "allow any to peer:acme", "allow peer:acme to network:a"]
+            state |= {"b1.r": REMOTE_NETWORK, "b1.peer": True, "b1.rules": [*state["b1.rules"], *rules]}
         yield state
 
 

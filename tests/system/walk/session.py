@@ -13,8 +13,9 @@ import sys
 from nfvportal.datapath.linux.netfilter import NETLINK_NETFILTER
 from tests import CHECKOUT
 from tests.bed.agents import new_bed
+from tests.bed.partner import ADDRESS, NETWORK, partner_firewall
 from tests.support.systemd import running_systemd
-from tests.system.walk.document import file_between
+from tests.system.walk.document import SERVED, file_between
 from tests.system.walk.machines import cable, socket_at
 from tests.system.walk.pairwise import configurations, steps_through
 from tests.system.walk.portal import Portal
@@ -37,6 +38,7 @@ def new_walk():
     with new_bed(STANDBY_HOLD_DOWN_S="12", STANDBY_PREEMPT_S="5") as bed, contextlib.ExitStack() as stack:
         portal = Portal(bed.operator)
         portal.api("POST", "config/apply/", cable(bed) | file_between(None, FIRST))
+        stack.enter_context(partner_firewall()).configure(ADDRESS, "b1", [([NETWORK], [SERVED])])
         netfilter = socket_at(GUARDED, socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         stack.enter_context(running_systemd(bed.agent_folder(GUARDED), netfilter))
         for site in (*SITES, BACKUP, STANDBY):

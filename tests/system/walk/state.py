@@ -22,9 +22,12 @@ BACKUP, BACKUP_ADDRESS, STANDBY = "h2", "203.0.113.6", "b2-gw2"
 LAPTOP, REMOTE_NETWORK = "b1r", {"subnet": 9, "zone": "isolated", "ipv6": False}
 PEOPLE = ("person:admin", "group:staff")
 
+# The host behind the IPsec peer of b1, and how rules name it.
+PEER, PEER_HOST, PEER_NAME = "partner-host", "172.30.0.10", "peer:acme"
+
 BONDING = ("rates", "spread", "proxy6", "balance")
 # A branch that is "deleted" has no site pair, and so is an office by itself.
-FIRST = {"hq.connects": False, "hq.direct": True, "b1.r": None, "b2.standby": False}
+FIRST = {"hq.connects": False, "hq.direct": True, "b1.r": None, "b1.peer": False, "b2.standby": False}
 FIRST |= {"hq.uplinks": [], "hq.internet": "unmanaged", "hq.cut": None}
 for _site in SITES:
     _own = {"a": {"subnet": 1, "zone": "trusted", "ipv6": True}, "b": None, "rules": [], "usage": True}
@@ -51,6 +54,8 @@ def address(state, host, version=4, last=10):
     """Return a host's address, or with last=1 its gateway's; None if it has none."""
     if host == "web":
         return WEB if version == 4 else WEB_6
+    if host == PEER:
+        return PEER_HOST
     if not (own := network(state, host)) or (version == 6 and not own["ipv6"]):
         return None
     six = "2001:db8:{}:{}::{}" if own["ipv6"] == "global" else "fd00:{}:{}::{}"

@@ -17,6 +17,7 @@ from tests.system.walk.state import (
     FOR_B,
     HOSTS,
     HTTP,
+    PEER_NAME,
     PEOPLE,
     REMOTE_NETWORK,
     SITES,
@@ -62,7 +63,9 @@ def draw_rules(dice, old, host_address):
         f"site:{pick(list(SITES))}",
     ]
     service = pick(("", "tcp", f"tcp:{TCP}", f"udp:{UDP}", "icmp", f"tcp:{HTTP} udp"))
-    source = pick(ends + list(PEOPLE) * (host_address.startswith("10.11.")))
+    is_b1 = host_address.startswith("10.11.")
+    ends += [PEER_NAME] * 2 * is_b1
+    source = pick(ends + list(PEOPLE) * is_b1)
     destination = pick([each for each in (*ends, "gateway") if not each == source == "list:web"])
     return [f"{pick(('allow', 'deny'))} {source} to {destination} {service}".strip(), *old]
 
@@ -147,7 +150,7 @@ WEIGHTS = {
     "cut": 2,
 }
 WEIGHTS |= {"standby": 3, "guests": 3, "forward1": 2, "usage": 0.5, "disjoint": 0.5, "fallback": 0.5}
-WEIGHTS |= {"spread": 2, "proxy6": 2, "rates": 0.5, "skips": 6, "deleted": 1.5, "r": 4}
+WEIGHTS |= {"spread": 2, "proxy6": 2, "rates": 0.5, "skips": 6, "deleted": 1.5, "r": 4, "peer": 4}
 
 
 def draw_step(dice, state, undo):

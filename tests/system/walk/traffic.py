@@ -13,6 +13,7 @@ from tests.system.walk.machines import socket_at
 from tests.system.walk.state import (
     HOSTS,
     HTTP,
+    PEER,
     SITES,
     SSH,
     TCP,
@@ -38,7 +39,7 @@ class Traffic:
             random.sample(range(33000, 40000), 7000)
         )  # in no class, and not used again soon
         threading.Thread(target=self.loop.run_forever, daemon=True).start()
-        self.each(self.serve, [*HOSTS, "web", *SITES])
+        self.each(self.serve, [*HOSTS, "web", PEER, *SITES])
 
     def each(self, action, items, *more):
         """Run an action for all items, a few milliseconds apart; return the results by item."""

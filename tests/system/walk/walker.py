@@ -36,6 +36,7 @@ from tests.system.walk.state import (
     HQ_LINES,
     HTTP,
     LAPTOP,
+    PEER,
     SITES,
     STANDBY,
     TRANSLATED,
@@ -57,7 +58,7 @@ SETTLE_S = 30
 REPAIR_ALARM_S = 1200
 # The settings that end the open connections which they deny.
 TIGHTENING = ("rules", "b", "connects", "block", "attachment", "skips", "deleted", *CHAINS)
-NOT_REVERTED = ("standby", "attachment", "skips", "cut", "reservation", *CHAINS)
+NOT_REVERTED = ("peer", "standby", "attachment", "skips", "cut", "reservation", *CHAINS)
 ELECTION_S = 3  # the gateways exchange their keys, and VRRP listens for 0.7 s
 
 
@@ -233,6 +234,8 @@ class Walk:
             return True  # the headquarters may choose another line
         if flow.client == LAPTOP and "r" in names:
             return True
+        if PEER in (flow.client, earlier[flow].server):
+            return "b1.flush" in changed
         if "flush" in names:
             return True  # packets go astray until the repair
         if flow.port == TRANSLATED and names & {"nat", "attachment"}:

@@ -50,8 +50,8 @@ LEFT_OUT = {
         "chains.chains": "fails_over instances",
         "chains.rule_sets": "name url fetch_every_h stage_size pause_s",
     },
-    "needs a peer with strongSwan: tests/system/office, tests/device and tests/external/vm": {
-        "wan.ipsec_peers": "gateway name prefixes local_prefixes address remote_id uplink inside_address key "
+    "only says how a tunnel is negotiated: tests/system/office, tests/device and tests/external/vm": {
+        "wan.ipsec_peers": "remote_id uplink inside_address "
         "second_address second_remote_id second_uplink second_inside_address second_key authentication local_id "
         "certificate private_key ca_certificate remote_as local_as has_narrow_selectors ike_proposals esp_proposals",
     },

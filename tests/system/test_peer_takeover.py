@@ -1,12 +1,13 @@
-"""The standby of an office takes over its IPsec peer."""
+"""The standby of an office takes over its IPsec peer and its remote devices."""
 
 import pytest
 
 from tests.bed.agents import new_bed
 from tests.bed.faults import unplugged
 from tests.bed.ipsec import needs_strongswan
+from tests.bed.laptops import Laptop, access_set_up, device_add
 from tests.bed.network import add_machines, attach, ip, wire
-from tests.bed.offices import host_of, one_office
+from tests.bed.offices import host_of, one_office, public
 from tests.bed.partner import (
     ADDRESS,
     HOST,
@@ -48,13 +49,19 @@ def test_only_the_active_gateway_has_the_tunnel():
 
         wait_until(lambda: is_second() == [gateway == SECOND], f"only {gateway} has an SA")
         wait_until(lambda: seen_as(HOST, PARTNER, SERVER) == host, "the host reaches the partner")
+        laptop.connect(
+            file.replace("vpn.example", SECOND_ADDRESS if gateway == SECOND else public("paris", 1))
+        )
+        wait_until(lambda: seen_as(laptop.host, HOST, host) == laptop.address, "the device reaches the host")
 
     with new_bed(one_office) as bed, partner_firewall() as partner:
         host = host_of("paris")
         partner.configure(ADDRESS, "paris-gw", [([NETWORK], [OFFICE])])
         peer_add(bed.operator)
         allow(bed.operator, "allow network:lan to peer:acme")
-        active = add_standby(bed, host)
+        active, laptop = add_standby(bed, host), Laptop(bed, "ann", 1)
+        access_set_up(bed.operator, "paris-gw", "vpn.example", "ann")
+        file = device_add(bed.operator.browser, "paris-gw", "ann", destination=host)
         ports = {"paris-gw": "eth0", SECOND: "second"}
         wait_carried_by(active)
         with unplugged("paris-host", ports.pop(active)):
