@@ -82,7 +82,8 @@ class Walk:
         self.disturbed = []  # which gateway had to repair its kernel's state, and when
         self.sampler, self.read, self.first = random.Random(0), Counter(), None
         self.laptop, self.file = Laptop(bed, LAPTOP, 5), ""
-        sh(LAPTOP, "sysctl -qw net.ipv4.ping_group_range='0 0'")
+        for machine in (LAPTOP, PEER):
+            sh(machine, "sysctl -qw net.ipv4.ping_group_range='0 0'")
 
     def connect_laptop(self):
         """Give the laptop a file if it needs one, and lead it to a line that works."""
