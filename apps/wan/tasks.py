@@ -83,9 +83,9 @@ def review_direct() -> None:
     direct.outdated_review()
 
 
-def review_direct_work(_now: Expression) -> Work:
+def review_direct_work(now: Expression) -> Work:
     """Those whose gateways have changed."""
-    return [direct.outdated()]
+    return [direct.outdated(now)]
 
 
 @shared_task(name="wan.delete_released")

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from operator import itemgetter
 from typing import Final
 
 from nfvportal.plugins import SearchHit
@@ -43,13 +44,24 @@ def search_pages(user: AnyUser, text: str, limit: int) -> list[SearchHit]:
 
 
 def _matches(text: str, candidates: Iterable[tuple[SearchHit, str]]) -> list[SearchHit]:
-    """Return the hits whose title and keywords have all words of the text; those with most in the title first."""
-    words = [word for word in _WORD.findall(text.casefold()) if word not in FILLERS]
-    stems = [_ENDING.sub("", word) if len(word) > 3 else word for word in words]
+    """Return the hits whose title and keywords have all words of the text.
+
+    Those with whole words come first, so that IPS is not taken for IPsec; then those with most in the title.
+    """
+    stems = _stems(text)
     if all(len(stem) < 2 for stem in stems):
         return []
-    hits = [hit for hit, keywords in candidates if _count(stems, f"{hit.title} {keywords}") == len(stems)]
-    return sorted(hits, key=lambda hit: -_count(stems, hit.title))
+    ranked = []
+    for hit, keywords in candidates:
+        if _count(stems, own := f"{hit.title} {keywords}") == len(stems):
+            is_partial = set(stems).isdisjoint(_stems(own))
+            ranked.append(((is_partial, -_count(stems, hit.title)), hit))
+    return [hit for _, hit in sorted(ranked, key=itemgetter(0))]
+
+
+def _stems(text: str) -> list[str]:
+    words = [word for word in _WORD.findall(text.casefold()) if word not in FILLERS]
+    return [_ENDING.sub("", word) if len(word) > 3 else word for word in words]
 
 
 def _count(stems: Iterable[str], text: str) -> int:

@@ -3,11 +3,11 @@
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.db import connection, transaction
-from django.db.models import Exists, OuterRef, Q, QuerySet
+from django.db.models import Exists, Expression, OuterRef, Q, QuerySet
 from django.utils import timezone
 
 from apps.wan.direct.portal.models import Shortcut, at_gateways
@@ -109,13 +109,13 @@ def _new_rows(reports: Mapping[int, Mapping[str, Any]], known: Iterable[Shortcut
     return [Shortcut(a_id=a, b_id=b, attempt=first) for a, b in sorted(wanted)]
 
 
-def outdated() -> QuerySet[Shortcut]:
+def outdated(now: datetime | Expression) -> QuerySet[Shortcut]:
     """Return the rows since whose review one of their gateways, headquarters or links may have changed."""
     ends = Q(gateway_a=OuterRef(OuterRef("a"))) | Q(gateway_a=OuterRef(OuterRef("b")))
     pairs, since = SitePair.objects.filter(ends), OuterRef("reviewed_at") - COMMIT_WITHIN
     devices = Q(device__in=pairs.values("gateway_a")) | Q(device__in=pairs.values("gateway_b"))
     return Shortcut.objects.filter(
-        Q(reviewed_at__lt=timezone.now() - REVIEW_EVERY)
+        Q(reviewed_at__lt=now - REVIEW_EVERY)
         | Exists(DesiredState.objects.filter(devices, changed_at__gt=since))
         | Exists(LinkState.objects.filter(wan_link__pair__in=pairs.values("pk"), updated_at__gt=since))
     )
@@ -123,7 +123,8 @@ def outdated() -> QuerySet[Shortcut]:
 
 def outdated_review() -> None:
     """Review the outdated rows, the oldest first."""
-    for pks in _batches(list(outdated().order_by("reviewed_at").values_list("pk", flat=True))):
+    rows = outdated(timezone.now()).order_by("reviewed_at")
+    for pks in _batches(list(rows.values_list("pk", flat=True))):
         with transaction.atomic():
             _lock()
             _review(list(Shortcut.objects.filter(pk__in=pks)))

@@ -82,6 +82,7 @@ WORK = [
     ("slices.assure", [row("slices.Slice")]),
     ("slices.wake", [row("slices.Slice", state="pending", failure_count=1)]),
     ("wan.delete_released", [row("wan.Reservation", released_at=NOW)]),
+    ("wan.review_direct", [row("wan.Shortcut", reviewed_at=PAST)]),
     ("wan.reconcile", [row("wan.SitePair")]),
     ("wan.reconcile", [row("wan.Standby")]),
     ("wan.reconcile", [row("wan.PeerLoss")]),
@@ -100,6 +101,7 @@ NO_WORK = [
     ("notices.sweep", [INCIDENT]),
     ("slices.advance", [row("slices.Slice", due_s=FUTURE)]),
     ("wan.check_unreachable", [row("wan.LinkState", state="up")]),
+    ("wan.review_direct", [row("wan.Shortcut", reviewed_at=NOW)]),
     ("wan.measure_costs", [row("wan.FailoverEvent")]),
 ]
 
