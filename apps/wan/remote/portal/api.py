@@ -107,7 +107,9 @@ class RenewalSerializer(StrictSerializer):
 class NewDeviceSerializer(RenewalSerializer):
     """The request for a new device."""
 
-    gateway = serializers.SlugRelatedField(slug_field="gateway__name", queryset=RemoteAccess.objects.all())
+    gateway = serializers.SlugRelatedField(
+        slug_field="name", queryset=Device.objects.exclude(remote_access=None)
+    )
     owner = serializers.SlugRelatedField(slug_field="username", queryset=User.objects.all())
     name = serializers.CharField()
 
@@ -184,7 +186,8 @@ class RemoteDeviceViewSet(ReadViewSet):
         asked.is_valid(raise_exception=True)
         values = dict(asked.validated_data)
         return _with_file(
-            device_add(access=values.pop("gateway"), **values, actor=request.user), status.HTTP_201_CREATED
+            device_add(access=values.pop("gateway").remote_access, **values, actor=request.user),
+            status.HTTP_201_CREATED,
         )
 
     @extend_schema(request=RenewalSerializer, responses=IssuedDeviceSerializer)
