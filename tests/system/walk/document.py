@@ -80,9 +80,13 @@ def file_between(before, after):
     found = {section: [] for section in KEYS}
     for key, row in keyed(document(after)).items():
         found[key[0]].append(row if key in stored else without_defaults(key[0], row, not before))
-    for row in found["wan.ipsec_peers"]:
-        row["key"] = {"env": "KEY"}
-    return found | {"secrets": {"KEY": KEY}}
+    return with_secrets(found)
+
+
+def with_secrets(sections):
+    """Return the objects of ``document`` as a file, which may only refer to a secret."""
+    peers = [row | {"key": {"env": "KEY"}} for row in sections["wan.ipsec_peers"]]
+    return sections | {"wan.ipsec_peers": peers, "secrets": {"KEY": KEY}}
 
 
 def function(site, word):

@@ -3,13 +3,14 @@
 import random
 
 import pytest
+from django.contrib.auth.models import User
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.gateway.portal.specs import gateway_specs
 from nfvportal.portal.config.services import config_apply
 from nfvportal.portal.inventory.models import Device
 from tests.support.examples import repetitions
-from tests.system.walk.document import document
+from tests.system.walk.document import document, with_secrets
 from tests.system.walk.state import BACKUP, BACKUP_ADDRESS, FIRST, SITES, ports, uplink_ends
 from tests.system.walk.steps import draw_jump
 
@@ -25,7 +26,8 @@ INVENTORY = {
 
 
 def accepted_pairs(values):
-    sections = document(FIRST | values | {"b2.standby": False}).items()
+    User.objects.get_or_create(username="admin")
+    sections = with_secrets(document(FIRST | values | {"b2.standby": False})).items()
     file = {name: rows for name, rows in sections if not name.startswith(("chains.", "slices."))}
     config_apply(INVENTORY | file, actor="ci", prune=True, force=True)
     pairs = []
