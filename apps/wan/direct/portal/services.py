@@ -167,7 +167,7 @@ def _introduce(row: Shortcut, a: Branch, b: Branch) -> None:
         row.attempt += 1
     if before != row.ends:
         devices_mark([row.a_id, row.b_id])
-    row.save(update_fields=row.pk and ["reviewed_at", "refusal", "attempt", "ends", "reports"])
+    row.save(update_fields=["reviewed_at", "refusal", "attempt", "ends", "reports"] if row.pk else None)
     device_announce(row.a_id)
     device_announce(row.b_id)
 
