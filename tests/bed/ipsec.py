@@ -34,7 +34,7 @@ socket-default vici
 
 
 class Firewall:
-    """It only responds, unless it is told to ``call``."""
+    """A responder. ``call`` makes it initiate instead."""
 
     def __init__(self, socket: Path) -> None:
         self._socket = socket
