@@ -5,6 +5,7 @@ import json
 import os
 import select
 import signal
+import socket
 import struct
 from collections.abc import Iterator, Sequence
 from itertools import chain
@@ -14,6 +15,7 @@ from typing import BinaryIO
 
 from apps.mptcp.agent.packet_filter import cut_program
 from apps.mptcp.agent.pcap_stream import LINK_ETHERNET, pcap_head, pcap_take
+from nfvportal.datapath.plane.packet_filter import attach
 from nfvportal.datapath.plane.packet_ring import PacketRing
 
 RING_BLOCKS = 256
@@ -37,12 +39,20 @@ def record(interfaces: Sequence[str], directory: Path, snaplen: int, ready_fd: i
             files[-1].write(pcap_head(LINK_ETHERNET, snaplen))
             poll.register(ring.fileno(), select.POLLIN)
         os.write(ready_fd, b"1")
-        is_last = False
-        # The kernel hands out a block that is not full only after a while: the last poll must begin after the end.
-        while poll.poll(200) or not is_last:
-            is_last = bool(stopping)
+
+        def write() -> None:
             for ring, file in zip(rings, files, strict=True):
                 file.write(pcap_take(ring, RING_BLOCKS))
+
+        while not stopping:
+            poll.poll(200)
+            write()
+        # Retransmissions go on. One that came after the last block would be counted, and not written.
+        for ring in rings:
+            with socket.socket(fileno=os.dup(ring.fileno())) as same:
+                attach(same, cut_program(0))
+        while poll.poll(1000):  # the kernel hands out a block that is not full only after a while
+            write()
         counts = [ring.counts() for ring in rings]
     facts = {
         "count": sum(count.packet_count for count in counts),
