@@ -10,7 +10,11 @@ from nfvportal.datapath.linux.nftables import chain, listed, quoted
 from nfvportal.datapath.linux.numbers import IPSEC_CLAMP, IPSEC_INBOUND, IPSEC_OUTBOUND
 
 TABLE: Final = "nfvportal_wan_ipsec"
-_CLAMP: Final = f"tcp flags & (syn | rst) == syn tcp option maxseg size set {MTU_BYTES - 40}"
+# The flags come first: they cost less than a lookup, and rule out nearly every packet.
+_CLAMPS: Final = tuple(
+    f"tcp flags & (syn | rst) == syn {side} @tunnels tcp option maxseg size set {MTU_BYTES - 40}"
+    for side in ("iifname", "oifname")
+)
 
 
 def ipsec_tables(peers: Collection[IpsecPeer], modems: Collection[str], table: str = TABLE) -> str:
@@ -21,7 +25,7 @@ def ipsec_tables(peers: Collection[IpsecPeer], modems: Collection[str], table: s
     """
     if not peers:
         return ""
-    clamp = chain("clamp", IPSEC_CLAMP, f"iifname @tunnels {_CLAMP}", f"oifname @tunnels {_CLAMP}")
+    clamp = chain("clamp", IPSEC_CLAMP, *_CLAMPS)
     parts = (
         prefix_set("peers", 4, peer_prefixes(peers)),
         prefix_set("modems", 4, modems),
