@@ -9,7 +9,7 @@ from typing import Final
 
 from nfvportal.agent.files import replace_text
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.datapath.linux.commands import CommandTimeoutError, run_program
+from nfvportal.datapath.linux.commands import CommandTimeoutError, at_normal_priority, run_program
 from nfvportal.datapath.linux.daemons import start_outside
 
 logger = logging.getLogger(__name__)
@@ -56,8 +56,11 @@ def create(name: str, *, is_urgent: bool = True) -> None:
         raise  # the module may still be loading, and the tunnel would stay in user space
     except OSError:
         threads = max(LEAST_THREADS * is_urgent, len(os.sched_getaffinity(0)))
+        command = ["env", f"GOMAXPROCS={threads}", "wireguard-go", name]
         try:
-            start_outside(name, "env", f"GOMAXPROCS={threads}", "wireguard-go", name, is_urgent=is_urgent)
+            start_outside(
+                name, *(command if is_urgent else at_normal_priority(*command)), is_urgent=is_urgent
+            )
         except OSError as error:
             logger.warning("cannot create %s: %s", name, error)
             words = "tunnels need a kernel with WireGuard on this device, or wireguard-go and /dev/net/tun"
