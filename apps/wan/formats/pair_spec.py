@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from ipaddress import ip_address
 from typing import Annotated, Final, Literal
 
 from apps.wan.bonding.settings import BondingOptions
@@ -270,6 +271,16 @@ class InternetPolicy:
     def uses(self, mode: str) -> bool:
         """Whether any traffic has this mode."""
         return mode == self.mode or any(each.mode == mode for each in self.classes)
+
+    def mode_of(self, protocol: str, ports: Collection[int], addresses: Collection[str]) -> str:
+        """Return the mode of an IPv4 connection, as far as the ports and addresses of its ends tell."""
+        values = {protocol: ports, "prefix": [int(ip_address(each)) for each in addresses]}
+        for each in self.classes:
+            if any(
+                one.first <= value <= one.last for one in each.match for value in values.get(one.kind, ())
+            ):
+                return each.mode
+        return self.mode
 
     def without_headquarters(self) -> "InternetPolicy":
         """Return the policy that applies while no headquarters is reachable."""

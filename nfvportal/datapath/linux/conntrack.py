@@ -1,4 +1,4 @@
-"""Lists and deletes conntrack entries by netlink. Source: linux/netfilter/nfnetlink_conntrack.h."""
+"""Lists, changes and deletes conntrack entries by netlink. Source: linux/netfilter/nfnetlink_conntrack.h."""
 
 import socket
 from collections.abc import Iterable, Iterator
@@ -21,7 +21,7 @@ from nfvportal.datapath.linux.netlink import (
 from nfvportal.datapath.linux.nft_state import responses
 from nfvportal.datapath.linux.sysctls import read_sysctl
 
-GET_CONNECTION: Final = 0x101
+SET_CONNECTION, GET_CONNECTION = 0x100, 0x101
 ORIGINAL, REPLY, STATUS, PROTOCOL_INFO, TIMEOUT = 1, 2, 3, 4, 7
 SEEN_REPLY, SOURCE_NAT, DESTINATION_NAT = 0x2, 0x10, 0x20
 TCP_ESTABLISHED: Final = 3
@@ -71,12 +71,20 @@ def connections(mark: int | None = None, family: int = socket.AF_INET) -> Iterat
 
 def forget(entries: Iterable[Connection]) -> None:
     """Delete entries. One that has expired meanwhile is no error."""
+    _send_each(DELETE_CONNECTION, entries)
+
+
+def unmark(entries: Iterable[Connection]) -> None:
+    """Clear the marks of entries. They keep their direction and their NAT."""
+    _send_each(SET_CONNECTION, entries, pack_attribute(CONNECTION_MARK, bytes(4)))
+
+
+def _send_each(kind: int, entries: Iterable[Connection], attributes: bytes = b"") -> None:
     with netfilter_socket() as opened:
         for entry in entries:
             header = bytes([family_of(entry.original.source), 0, 0, 0])
-            opened.send(
-                pack_message(DELETE_CONNECTION, 0, header + pack_attribute(ORIGINAL | NESTED, entry.key))
-            )
+            key = pack_attribute(ORIGINAL | NESTED, entry.key)
+            opened.send(pack_message(kind, 0, header + key + attributes))
 
 
 def table_fill() -> tuple[int, int]:

@@ -57,7 +57,18 @@ GUARDED = "b1"  # its agent runs as under systemd
 SETTLE_S = 30
 REPAIR_ALARM_S = 1200
 # The settings that end the open connections which they deny.
-TIGHTENING = ("rules", "b", "connects", "block", "attachment", "skips", "deleted", *CHAINS)
+TIGHTENING = (
+    "internet",
+    "classes",
+    "rules",
+    "b",
+    "connects",
+    "block",
+    "attachment",
+    "skips",
+    "deleted",
+    *CHAINS,
+)
 NOT_REVERTED = ("peer", "standby", "attachment", "skips", "cut", "reservation", *CHAINS)
 ELECTION_S = 3  # the gateways exchange their keys, and VRRP listens for 0.7 s
 
@@ -261,9 +272,6 @@ class Walk:
             if self.outcomes[flow].server and not self.may_end(flow, step, before, earlier)
         ]
         is_tightened = any(before[key] != self.state[key] for key in FIRST if key[3:] in TIGHTENING)
-        # Of the mode of a class, "a connection's first packet decides".
-        reclassed = {site for site in BRANCHES if before[f"{site}.classes"] != self.state[f"{site}.classes"]}
-        known = [flow for flow in known if not (flow.destination == WEB and flow.client[:2] in reclassed)]
         denied = [flow for flow in known if is_tightened and not self.outcomes[flow].server]
         self.counts["open connections"] += len(kept) + len(denied)
         errors = traffic.each(traffic.use, kept, 20)

@@ -22,7 +22,7 @@ from apps.wan.dynamic_dns.agent.part import DynamicDnsPart
 from apps.wan.firewall.agent.part import FirewallPart
 from apps.wan.formats.gateway_spec import SITE, GatewaySettings, parse_gateway_spec, parse_settings
 from apps.wan.formats.lan_spec import LanSpec
-from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
 from apps.wan.forwards.agent.part import ForwardsPart
 from apps.wan.gateway.agent.forwarding.part import ForwardingPart
 from apps.wan.history.agent.reporter import Reporter
@@ -176,10 +176,9 @@ class Gateway:
         return {key: value for part in self._parts for key, value in part.explain(trace).items()}
 
     async def preview(self, spec: Mapping[str, Any]) -> Mapping[str, object]:
-        """Return the open connections that another ``lan``, or other ``internet_modes``, would end."""
-        return asdict(
-            await self._zones.preview(record(LanSpec)("lan", spec["lan"]), spec.get("internet_modes"))
-        )
+        """Return the open connections that another ``lan``, or another policy ``internet``, would end."""
+        internet = record(InternetPolicy)("internet", spec["internet"]) if spec.get("internet") else None
+        return asdict(await self._zones.preview(record(LanSpec)("lan", spec["lan"]), internet))
 
     async def run_tool(self, tool: str, arguments: Mapping[str, Any]) -> Mapping[str, object]:
         """Return the result of a diagnostic tool."""

@@ -29,6 +29,7 @@ from apps.wan.internet.agent.rules import (
     headquarters_rules,
     name_sets,
 )
+from apps.wan.internet.agent.turned_off import classify_again
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF
 from apps.wan.shared.agent.learned_names import LearnedNames
 from apps.wan.shared.agent.marks import HEADQUARTERS_MARK, id_of, provider_mark
@@ -84,6 +85,7 @@ class InternetAccess:
         self._installing = asyncio.Lock()
         self._is_removed = self._is_backhauled = False
         self._late_until_s = 0.0
+        self._configured: InternetPolicy | None = None
 
     async def reconcile(
         self,
@@ -108,6 +110,7 @@ class InternetAccess:
         if not (managed or own) and self._is_removed:
             return
         self._is_removed, state = False, self._state
+        is_changed, self._configured = self._configured not in (None, configured), configured
         branch, configured = managed_branches(pairs), self._with_learned_names(configured)
         policy = configured and (
             configured.without_headquarters() if state.is_headquarters_lost else configured
@@ -139,6 +142,8 @@ class InternetAccess:
             for mark in (HEADQUARTERS_MARK, REVERSED_MARK):
                 await asyncio.to_thread(delete_connections, mark)
         self._is_backhauled = is_backhauled
+        if is_changed and policy and policy.uses(OFF):
+            await asyncio.to_thread(classify_again, policy)
         closed, table = "", self._guard.table
         if networks:
             closed += branch_guard(table, configured.without_headquarters(), networks) if configured else ""

@@ -158,6 +158,8 @@ def branch_guard(table: str, policy: InternetPolicy, networks: Networks) -> str:
         "rt ipsec exists accept" * networks.has_ipsec,
         "fib saddr type local accept",
         "ct direction reply ct status & dnat == 0 accept",  # to a trusted source, or of the TCP proxy
+        # This chain may run before ``leak_guard``, so it marks the connection as well.
+        f"ip saddr @internal ip saddr @private ct status & snat == 0 ct mark set {UNTRANSLATED_MARK:#x}",
         'ip saddr @internal ip saddr @private drop comment "a LAN address must not leave by a provider"',
     )
     ipv4 = _table(4, networks, [*_exit_filter(policy, networks, 4), untranslated], table)

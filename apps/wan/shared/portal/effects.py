@@ -7,14 +7,15 @@ from typing import Any, Final
 from django.db.models import Q
 
 from apps.wan.formats.lan_spec import EndedConnections
+from apps.wan.formats.pair_spec import InternetPolicy
 from apps.wan.gateway.portal.specs import gateway_specs
-from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL
+from apps.wan.internet.engine.policy import OFF
 from apps.wan.internet.portal.models import WanSettings
 from apps.wan.internet.portal.specs import gateway_access
 from apps.wan.lan.portal.selectors import LanStatus
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.inputs.records import record
+from nfvportal.common.inputs.records import record, write_record
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
@@ -38,22 +39,20 @@ def ended_connections(records: Sequence[ChangeRecord]) -> list[Callable[[], Site
     accesses = {
         row.gateway_id: gateway_access(row, row.pairs.all()) for row in settings.prefetch_related("pairs")
     }
-    modes = {
-        pk: [mode for mode in (LOCAL, HEADQUARTERS) if access.uses(mode)] for pk, access in accesses.items()
-    }
+    exits = {pk: write_record(access.policy or InternetPolicy(OFF)) for pk, access in accesses.items()}
     rows = Device.objects.filter(
-        Q(name__in=names) | Q(pk__in=modes) | Q(lan_settings__zone_policy__in=policies)
+        Q(name__in=names) | Q(pk__in=exits) | Q(lan_settings__zone_policy__in=policies)
     )
     gateways = sorted(rows, key=lambda each: each.status != DeviceStatus.ONLINE)
     asked = gateways[:MAX_ASKED]
     lans = {
         each.pk: (spec or {}).get("lan", {}) for each, spec in zip(asked, gateway_specs(asked), strict=True)
     }
-    return [partial(_panel, lans, modes, len(gateways) - len(asked))] if asked else []
+    return [partial(_panel, lans, exits, len(gateways) - len(asked))] if asked else []
 
 
 def _panel(
-    lans: Mapping[int, Mapping[str, Any]], modes: Mapping[int, list[str]], skipped_count: int
+    lans: Mapping[int, Mapping[str, Any]], exits: Mapping[int, Mapping[str, Any]], skipped_count: int
 ) -> SitePanel:
     questions, rows, unknown = {}, [], []
     for gateway in Device.objects.filter(pk__in=lans):
@@ -65,7 +64,7 @@ def _panel(
         questions[gateway] = Question(
             active,
             wire.PREVIEW_CHANGE,
-            {"role": "wan.gateway", "spec": {"lan": lan, "internet_modes": modes.get(gateway.pk)}},
+            {"role": "wan.gateway", "spec": {"lan": lan, "internet": exits.get(gateway.pk)}},
         )
     for gateway, question in questions.items():
         try:

@@ -9,6 +9,7 @@ from functools import cache, partial
 from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.dns_views import VIEW_PORTS, View, view_of
 from apps.wan.formats.lan_spec import EndedConnections, LanSpec
+from apps.wan.formats.pair_spec import InternetPolicy
 from apps.wan.shared.agent.part import GatewayState, Part
 from apps.wan.shared.agent.rows import batches_of
 from apps.wan.zones.agent.blocked_addresses import BlockedAddresses
@@ -62,9 +63,9 @@ class ZonesPart(Part):
         self._texts, self._live = ("", ""), None
         await asyncio.to_thread(self._install)
 
-    async def preview(self, lan: LanSpec, internet_modes: list[str] | None) -> EndedConnections:
+    async def preview(self, lan: LanSpec, internet: InternetPolicy | None) -> EndedConnections:
         """Return the open connections that other LAN settings would end."""
-        return await asyncio.to_thread(ended_connections, self._site(), lan, internet_modes)
+        return await asyncio.to_thread(ended_connections, self._site(), lan, internet)
 
     def _site(self) -> Site:
         state = self.state

@@ -10,9 +10,11 @@ from typing import Final
 
 from apps.wan.formats.dns_views import VIEW_PORTS
 from apps.wan.formats.lan_spec import HEADQUARTERS, MAX_ENDED, Ended, EndedConnections, Forward, LanSpec
-from apps.wan.internet.engine.policy import LOCAL
+from apps.wan.formats.pair_spec import InternetPolicy
+from apps.wan.internet.engine.policy import LOCAL, OFF
 from apps.wan.lan.engine.values import network_of
 from apps.wan.shared.agent.marks import HEADQUARTERS_MARK
+from apps.wan.shared.engine.addresses import of_version
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 from apps.wan.zones.agent.rules import Site
 from apps.wan.zones.agent.verdicts import GATEWAY, LINK, End, Opened, Policy, reaches
@@ -27,11 +29,11 @@ _NAMES: Final = {1: "icmp", 6: "tcp", 17: "udp", 58: "icmp"}
 _OWN_ROUTES: Final = range(2, 6)
 
 
-def ended_connections(site: Site, lan: LanSpec, internet_modes: list[str] | None = None) -> EndedConnections:
+def ended_connections(site: Site, lan: LanSpec, internet: InternetPolicy | None = None) -> EndedConnections:
     """Return them by client and service, the most numerous first.
 
     Args:
-        internet_modes: those that stay in use, if Internet access changes. A connection keeps the one that it has.
+        internet: the new policy, if Internet access changes. A connection keeps its exit, unless it is turned off.
 
     Raises:
         InvalidInputError: the kernel tracks no connections.
@@ -64,8 +66,9 @@ def ended_connections(site: Site, lan: LanSpec, internet_modes: list[str] | None
             any(_forwards(one, opened, is_outside) for one in each.forwards) for each in (site.lan, lan)
         )
         is_lost = (was and not stays) or is_cut_off(opened.client) or is_cut_off(opened.server)
-        if internet_modes is not None and not is_outside and opened.server.interface != GATEWAY:
-            is_lost |= mode not in internet_modes and not before.is_inside(opened.server.address)
+        if internet and not (is_outside or opened.server.interface == GATEWAY):
+            is_closed = not internet.uses(mode) or _is_off(opened, internet)
+            is_lost |= is_closed and not before.is_inside(opened.server.address)
         return (is_lost or not after.allows(opened)) and before.allows(opened)
 
     counts, end_s, is_late = Counter[tuple[str, str, str]](), time.monotonic() + WITHIN_S, False
@@ -79,6 +82,11 @@ def ended_connections(site: Site, lan: LanSpec, internet_modes: list[str] | None
     ended = tuple(Ended(*key, count) for key, count in counts.most_common(MAX_ENDED))
     lacks_list = any(name not in site.lists for rule in lan.rules for name in rule.names("list"))
     return EndedConnections(ended, is_late or len(counts) > MAX_ENDED, lacks_list)
+
+
+def _is_off(opened: Opened, internet: InternetPolicy) -> bool:
+    addresses = of_version(4, (opened.client.address, opened.server.address))
+    return internet.mode_of(opened.protocol, [opened.port], addresses) == OFF
 
 
 def _forwards(forward: Forward, opened: Opened, is_outside: bool) -> bool:
