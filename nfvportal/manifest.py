@@ -146,6 +146,7 @@ TASKS = (
         "subscribe upload hosts AdBlock threat feed country geo IP",
         UserRole.ADMIN,
     ),
+    Task("Add a group of addresses or ports", "/lists/groups/", "alias object firewall rule", UserRole.ADMIN),
     Task("Import from NetBox", "/config/netbox/", "sync inventory sites devices", UserRole.ADMIN),
 )
 
@@ -191,7 +192,7 @@ MANIFEST = AppManifest(
     },
     config_groups={
         "Inventory": ["sites", "devices", "interfaces", "links"],
-        "Firewall and security": ["block_lists"],
+        "Firewall and security": ["rule_groups", "block_lists"],
         "Alarms and automation": ["maintenance_windows", "automation_rules"],
     },
     config_sections={
@@ -199,6 +200,7 @@ MANIFEST = AppManifest(
         "devices": "nfvportal.portal.config.inventory_sections:Devices",
         "interfaces": "nfvportal.portal.config.inventory_sections:Interfaces",
         "links": "nfvportal.portal.config.inventory_sections:Links",
+        "rule_groups": "nfvportal.portal.lists.section:RuleGroups",
         "block_lists": "nfvportal.portal.lists.section:BlockLists",
         "recipients": "nfvportal.portal.config.notification_sections:Recipients",
         "maintenance_windows": "nfvportal.portal.config.notification_sections:MaintenanceWindows",
@@ -424,6 +426,7 @@ MANIFEST = AppManifest(
                 "inventory.Interface",
                 "inventory.Link",
                 "lists.BlockList",
+                "lists.RuleGroup",
                 "netbox.Source",
                 "automation.Rule",
                 "notices.Recipient",

@@ -82,6 +82,7 @@ MANIFEST = AppManifest(
     alarm_sites="apps.chains.selectors.attachments:alarm_sites",
     site_sections=("apps.chains.overview:site_chains", "apps.chains.overview:site_skipped_networks"),
     site_parts=SITE_PARTS,
+    group_uses="apps.chains.selectors.groups:group_uses",
     list_uses="apps.chains.selectors.web_filters:list_uses",
     name_filters="apps.chains.selectors.web_filters:name_filters",
     allow_website="/chains/tasks/unblock-websites/",

@@ -18,7 +18,7 @@ from apps.chains.engine.profiles import Flag
 from apps.chains.engine.streams.profile import with_reassembly
 from apps.chains.formats.definition import Definition, KnownType, chain_of
 from apps.chains.formats.device_spec import ApplianceSpec
-from apps.chains.formats.named_params import networks_named, resolved_params
+from apps.chains.formats.named_params import Networks, groups_in, networks_named, resolved_params
 from apps.chains.formats.plan_json import (
     chain_from_json,
     node_from_json,
@@ -31,6 +31,7 @@ from nfvportal.common.inputs.records import read_record
 from nfvportal.portal.accounts.sealing import with_open_secrets, without_secrets
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.inventory.site_networks import network_prefixes, resolver_addresses
+from nfvportal.portal.lists.groups import groups_named
 
 FABRIC: Final = "fabric"
 # What a server offers when its agent does not say.
@@ -143,7 +144,8 @@ def named_networks(chain: EngineChain, types: Mapping[str, str]) -> set[str]:
 
 def with_plain_params(chain: EngineChain, plan: Plan, types: Mapping[str, str]) -> EngineChain:
     """Return a plan's chain with the parameters that its NFs get: with today's prefixes in place of names."""
-    networks = networks_at(plan) if named_networks(chain, types) else {}
+    groups = groups_named({each for nf in chain.nfs for each in groups_in(types.get(nf.type, ""), nf.params)})
+    networks: Networks = {**groups, **(networks_at(plan) if named_networks(chain, types) else {})}
     classifier = _classifier_at(plan) if any(types.get(nf.type) == "firewall" for nf in chain.nfs) else None
     resolvers = resolver_addresses(classifier) if classifier else []
     nfs = []

@@ -105,6 +105,7 @@ MANIFEST = AppManifest(
     site_parts=SITE_PARTS,
     explain_name="apps.wan.diagnostics.portal.explain_names:resolution",
     resolver_addresses="apps.wan.shared.portal.ownership:resolver_addresses",
+    group_uses="apps.wan.zones.portal.groups:group_uses",
     list_uses="apps.wan.shared.portal.ownership:list_uses",
     site_drops="apps.wan.zones.portal.selectors:site_drops",
     host_names="apps.wan.zones.portal.selectors:host_names",
@@ -151,7 +152,8 @@ MANIFEST = AppManifest(
             description="Router of a site: Internet access with failover, LAN, firewall and SD-WAN tunnels.",
             requires="Tunnels: `wireguard-tools`, and `wireguard-go` without kernel WireGuard. "
             "Standby: `keepalived`, `openssl`, `conntrackd`. LAN networks: `dnsmasq-base`. Web filters: `unbound`. "
-            "Dynamic DNS: `ddclient`, `libio-socket-ssl-perl`, `bind9-dnsutils`. BGP: `bird2`. "
+            "Dynamic DNS: `ddclient`, `libio-socket-ssl-perl`, `bind9-dnsutils`. BGP: `bird2`. Time: `chrony`. "
+            "Schedules: `tzdata`. "
             "IPsec: `charon-systemd`, `libstrongswan-standard-plugins`. TCP proxy: kernel MPTCP, `nft_tproxy`. "
             "Disjoint paths: `nftables`.",
         ),
@@ -522,6 +524,8 @@ MANIFEST = AppManifest(
             "wan.standby_gateways",
             "wan.gateway_routing",
             "wan.bgp_neighbours",
+            "wan.static_routes",
+            "wan.public_addresses",
             "wan.dynamic_dns",
             "wan.ipsec_peers",
         ],
@@ -534,6 +538,8 @@ MANIFEST = AppManifest(
         "wan.standby_gateways": "apps.wan.pairs.portal.config:StandbyGateways",
         "wan.gateway_routing": "apps.wan.routing.portal.config:RoutingSettings",
         "wan.bgp_neighbours": "apps.wan.routing.portal.config:BgpNeighbours",
+        "wan.static_routes": "apps.wan.routing.portal.config:StaticRoutes",
+        "wan.public_addresses": "apps.wan.lan.portal.config:PublicAddresses",
         "wan.ipsec_peers": "apps.wan.ipsec.portal.config:IpsecPeers",
         "wan.dhcp_reservations": "apps.wan.lan.portal.config:DhcpReservations",
         "wan.port_forwards": "apps.wan.lan.portal.config:PortForwards",
@@ -570,6 +576,8 @@ MANIFEST = AppManifest(
                 "wan.LanNetwork",
                 "wan.DhcpReservation",
                 "wan.PortForward",
+                "wan.PublicAddress",
+                "wan.StaticRoute",
                 "wan.ZonePolicy",
                 "wan.LanSettings",
                 "wan.RemoteAccess",

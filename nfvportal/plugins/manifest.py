@@ -546,6 +546,7 @@ class AppManifest:
     personal_pages: Sequence[NavItem] = ()
     inspected_ports: str = ""
     list_uses: str = ""
+    group_uses: str = ""
     name_filters: str = ""
     resolver_addresses: str = ""
     explain_name: str = ""

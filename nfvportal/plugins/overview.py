@@ -1,6 +1,6 @@
 """What an app's functions return for the overview, the site pages and the search. The core renders them."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
@@ -147,6 +147,24 @@ class ListUse:
     url: str
     device_ids: Sequence[int] = ()
     is_ending: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class GroupUse:
+    """Something that refers to groups of addresses or ports.
+
+    Args:
+        title: such as ``the zone policy shops``.
+        references: such as ``addresses:tills``.
+        device_ids: the devices whose desired states hold the members.
+        check: raises ``InvalidInputError`` if it cannot use the groups as they are now.
+    """
+
+    title: str
+    url: str
+    references: Collection[str]
+    device_ids: Sequence[int]
+    check: Callable[[], object]
 
 
 @dataclass(frozen=True, slots=True)

@@ -86,7 +86,13 @@ VM_TOOLS = {
 }
 # Program -> Debian package. They are unpacked into the virtual environment: Debian 12 has Suricata only in its
 # backports, and installing it would change the system's package sources and start a service.
-UNPACKED_TOOLS = {"suricata": "suricata", "ndpiReader": "libndpi-bin"}
+# chrony would replace the system's own time service.
+UNPACKED_TOOLS = {
+    "suricata": "suricata",
+    "ndpiReader": "libndpi-bin",
+    "chronyd": "chrony",
+    "chronyc": "chrony",
+}
 # Package -> those that it needs here, but does not depend on.
 PLUGINS = {
     "charon-systemd": ["libstrongswan-standard-plugins", "libcharon-extra-plugins"],
@@ -301,13 +307,13 @@ def unpacked_tools_ensure() -> None:
         return
     root = VENV / "unpacked"
     try:
-        packages_unpack(list(missing.values()), root)
+        packages_unpack(sorted(set(missing.values())), root)
     except (SetupError, OSError, subprocess.CalledProcessError) as error:
         print(f"  {error}\n  Continuing: the tests of {' and '.join(missing)} are skipped.")
         return
     libraries = shlex.quote(os.pathsep.join(map(str, sorted(root.glob("**/lib/*-linux-*")))))
     for tool in missing:
-        launcher, program = VENV / "bin" / tool, shlex.quote(str(root / "usr" / "bin" / tool))
+        launcher, program = VENV / "bin" / tool, shlex.quote(str(next(root.glob(f"usr/*bin/{tool}"))))
         launcher.write_text(f'#!/bin/sh\nLD_LIBRARY_PATH={libraries} exec {program} "$@"\n')
         launcher.chmod(0o755)
 

@@ -1,13 +1,13 @@
 """Parameters that name networks and services, and the plain parameters that NFs and agents of all releases take.
 
-A chain stores what was typed: a firewall rule's ``services``, ``comment`` and ``network:NAME``, and the list
+A chain stores what was typed: a firewall rule's ``services``, ``comment``, ``network:NAME`` and groups, and the list
 ``networks`` of a URL filter or Suricata. Each site has its own prefixes for a name, so each server's spec resolves it.
 """
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_network
-from itertools import product
+from itertools import islice, product
 from typing import Any, Final
 
 from apps.chains.engine.nfs.firewall import RULES_MAX, Firewall
@@ -16,7 +16,8 @@ from apps.chains.engine.programs.rule_text import negated
 from apps.chains.formats.websites import URL_FILTER, allowed_of, plain_websites
 from nfvportal.common.checks import list_of
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.inputs.services import parse_services
+from nfvportal.common.inputs.groups import ADDRESSES, PORTS, REFERENCE, prefixes_in, split_port_groups
+from nfvportal.common.inputs.services import Service, parse_services
 from nfvportal.common.inputs.values import quoted
 
 Networks = Mapping[str, Sequence[str]]
@@ -44,7 +45,7 @@ def resolved_params(implementation: str, params: Mapping[str, Any], networks: Ne
     """Return parameters without names, services and comments. Parameters that have none are returned unchanged.
 
     Args:
-        networks: name -> prefixes. A network that is not among them matches nothing.
+        networks: name -> prefixes, and the reference to a group -> its members. Any other name matches nothing.
 
     Raises:
         InvalidInputError: ``params.<field>`` is malformed; not if it has passed ``settings_check``.
@@ -81,6 +82,14 @@ def networks_named(implementation: str, params: Mapping[str, Any]) -> set[str]:
     return {name for rule in rows for end in _ENDS if (name := _name_in(rule.get(end))) is not None}
 
 
+def groups_in(implementation: str, params: Mapping[str, Any]) -> set[str]:
+    """Return the references to groups of addresses and ports in parameters."""
+    rules = params.get("rules") if implementation == "firewall" else None
+    rows = [rule for rule in rules if isinstance(rule, dict)] if isinstance(rules, list) else []
+    ports = (each for rule in rows for each in split_port_groups(str(rule.get("services", "")))[1])
+    return {*ports, *filter(None, (_group_in(rule.get(end)) for rule in rows for end in _ENDS))}
+
+
 def plain_rules(rules: Sequence[Any], networks: Networks) -> Iterator[tuple[int, Any]]:
     """Yield a firewall's plain rules, each with the index of the typed rule that it comes from."""
     for index, rule in enumerate(rules):
@@ -90,12 +99,15 @@ def plain_rules(rules: Sequence[Any], networks: Networks) -> Iterator[tuple[int,
         at = f"params.rules[{index}]"
         _check_comment(f"{at}.comment", rule.get("comment", ""))
         kept = {key: value for key, value in rule.items() if key not in _TYPED_KEYS}
-        for ends, service in product(_ends(at, rule, networks), _services(at, rule)):
-            yield index, kept | ends | service
+        pairs, services = _ends(at, rule, networks), _services(at, rule, networks)
+        yield from ((index, kept | ends | service) for ends in pairs for service in services)
 
 
-def firewall_check(params: Mapping[str, Any]) -> None:
+def firewall_check(params: Mapping[str, Any], groups: Networks | None = None) -> None:
     """Refuse a firewall's parameters as typed. An error names the typed rule, not one that it expands to.
+
+    Args:
+        groups: the members of those that it names; without them, each counts as small.
 
     Raises:
         InvalidInputError: names ``params.<field>`` and its limit.
@@ -104,16 +116,19 @@ def firewall_check(params: Mapping[str, Any]) -> None:
     if not isinstance(rules, list) or len(rules) > RULES_MAX:
         Firewall(params)
         return
-    plain = list(plain_rules(rules, dict.fromkeys(networks_named("firewall", params), _SOME_PREFIXES)))
+    named: dict[str, Sequence[str]] = dict.fromkeys(networks_named("firewall", params), _SOME_PREFIXES)
+    for each in groups_in("firewall", params):
+        named[each] = groups[each] if groups else ("tcp:80",) if each.startswith(PORTS) else _SOME_PREFIXES
+    plain = list(islice(plain_rules(rules, named), RULES_MAX + 1))
     if len(plain) > RULES_MAX:
-        limit = f"must be at most {RULES_MAX}; a rule counts once for each protocol, and twice if it names a network"
+        limit = f"must be at most {RULES_MAX}; a rule counts for each protocol and prefix; a network has two"
         raise InvalidInputError("params.rules", limit)
     try:
         Firewall({**params, "rules": [rule for _, rule in plain]})
     except InvalidInputError as error:
         if not (found := re.fullmatch(r"params\.rules\[([0-9]+)\](.*)", error.field)):
             raise
-        limit = error.limit.replace(", or any", ", network:NAME, or any")
+        limit = error.limit.replace(", or any", ", network:NAME, addresses:NAME, or any")
         limit += ", services, comment" if limit.startswith("is unknown") else ""
         raise InvalidInputError(f"params.rules[{plain[int(found[1])][0]}]{found[2]}", limit) from error
 
@@ -148,6 +163,12 @@ def _name_in(end: object) -> str | None:
     return text.removeprefix(_NAMED).strip() if text.startswith(_NAMED) else None
 
 
+def _group_in(end: object) -> str:
+    """Return the reference to a group of addresses; empty for anything else."""
+    text = end.strip().lower() if isinstance(end, str) else ""
+    return text if text.startswith(ADDRESSES) and REFERENCE.fullmatch(text) else ""
+
+
 def _outermost(prefixes: Sequence[str]) -> list[str]:
     """Return the prefixes that no other contains: Suricata refuses some negated lists that overlap."""
     parsed = {ip_network(prefix, strict=False) for prefix in prefixes}
@@ -164,17 +185,18 @@ def _check_comment(field: str, comment: object) -> None:
         raise InvalidInputError(field, f"must be text of at most {COMMENT_MAX} printable characters")
 
 
-def _ends(at: str, rule: Mapping[str, Any], networks: Networks) -> list[dict[str, str]]:
+def _ends(at: str, rule: Mapping[str, Any], networks: Networks) -> Iterator[dict[str, str]]:
     """Return the prefixes to put in place of a rule's names, for each pair of one IP version."""
     named = {
         end: networks.get(_checked_name(f"{at}.{end}", name), ())
         for end in _ENDS
         if (name := _name_in(rule.get(end))) is not None
     }
-    if not named:
-        return [{}]
-    pairs = [dict(zip(named, prefixes, strict=True)) for prefixes in product(*named.values())]
-    return [pair for pair in pairs if _is_of_one_version({**rule, **pair})]
+    for end in _ENDS:
+        if group := _group_in(rule.get(end)):
+            named[end] = prefixes_in(tuple(networks.get(group, ())))
+    pairs = (dict(zip(named, prefixes, strict=True)) for prefixes in product(*named.values()))
+    return (pair for pair in pairs if not pair or _is_of_one_version({**rule, **pair}))
 
 
 def _is_of_one_version(rule: Mapping[str, Any]) -> bool:
@@ -182,13 +204,16 @@ def _is_of_one_version(rule: Mapping[str, Any]) -> bool:
     return len({":" in end for end in given}) == 1
 
 
-def _services(at: str, rule: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _services(at: str, rule: Mapping[str, Any], groups: Networks) -> list[dict[str, Any]]:
     """Return ``proto`` and ``dst_port`` for each protocol in a rule's services."""
     field, typed = f"{at}.services", rule.get("services", "")
     if not isinstance(typed, str):
         raise InvalidInputError(field, "must be text such as tcp:80,443 udp:53")
-    text = _NUMBERED.sub(r"ip\1", typed)
+    text, references = split_port_groups(_NUMBERED.sub(r"ip\1", typed))
     services = parse_services(field, text, SERVICES_MAX, with_ports=_WITH_PORTS, without_ports=_WITHOUT_PORTS)
+    services += tuple(Service(*member.split(":")) for each in references for member in groups.get(each, ()))
+    if references and not services:
+        return []
     if services and ("proto" in rule or "dst_port" in rule):
         raise InvalidInputError(field, "replaces proto and dst_port: give only one of them")
     ports: dict[str, list[str]] = {}

@@ -11,12 +11,14 @@ from apps.chains.engine.chain import Chain
 from apps.chains.engine.nfs.registry import MAKERS
 from apps.chains.engine.nfs.shipped import shipped_types
 from apps.chains.formats.definition import settings_check
+from apps.chains.formats.named_params import firewall_check, groups_in
 from apps.chains.formats.websites import URL_FILTER
 from apps.chains.models import Appliance, NfType, RuleSet
 from apps.chains.rule_specs import has_rule_parameters
 from apps.chains.specs import SERVER_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.lists.groups import groups_required
 from nfvportal.portal.lists.models import Kind
 from nfvportal.portal.lists.selectors import lists_check
 
@@ -92,6 +94,8 @@ def params_check(field: str, implementation: str, params: Mapping[str, Any]) -> 
     is_reported = implementation and implementation not in shipped_types()
     row = NfType.objects.filter(implementation=implementation).first() if is_reported else None
     settings_check(field, implementation, params, row.declared.get("parameters") if row else None)
+    if references := groups_in(implementation, params):
+        firewall_check(params, groups_required(f"{field}.params.rules", references, takes_names=False))
     if implementation == URL_FILTER:
         lists_check(f"{field}.params.lists", params.get("lists") or (), Kind.NAMES)
     if params.get("rule_sets") or params.get("signature_actions"):

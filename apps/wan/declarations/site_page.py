@@ -17,6 +17,7 @@ SITE_PARTS: Final = (
     _part("WAN", "uplinks.portal.views:uplinks", 205),
     _part("WAN", "internet.portal.views:internet", 207),
     _part("WAN", "dynamic_dns.portal.views:panels", 208),
+    _part("WAN", "forwards.portal.views:panels", 209),
     _part("WAN", "gateway.portal.wan_tab:connections", 210),
     _part("WAN", "direct.portal.views:panels", 213),
     _part("WAN", "ipsec.portal.views:peers", 214),

@@ -16,10 +16,12 @@ from apps.wan.lan.engine.values import (
     parse_gateway_address,
     parse_label,
 )
+from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.zones.engine.rules import MAX_RULES, PEOPLE, TRUSTED, ZONES, Endpoint, ZoneRule, parse_rule
 from nfvportal.common.checks import flag_of, object_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.config_text import interface_of
+from nfvportal.common.inputs.groups import Groups, parse_groups, prefixes_in
 from nfvportal.common.inputs.records import (
     OMIT,
     address,
@@ -32,7 +34,7 @@ from nfvportal.common.inputs.records import (
     whole,
     word,
 )
-from nfvportal.common.inputs.services import ports_text
+from nfvportal.common.inputs.services import Service, ports_text
 from nfvportal.common.inputs.values import parse_mac
 from nfvportal.common.name_lists import NameFilter, parse_list_versions
 
@@ -40,16 +42,22 @@ MAX_NETWORKS: Final = 16
 MAX_BLOCKED = MAX_FILTERS = 256
 MAX_HOSTS: Final = 2000
 MAX_OPTIONS = MAX_DOMAINS = MAX_SOURCES = 32
+# Of a port forward, with the members of its groups.
+MAX_SOURCE_PREFIXES: Final = 1024
+MAX_ROUTES = MAX_PUBLIC_ADDRESSES = 256
 # Of one gateway, including those that a headquarters has for its branches.
 MAX_FORWARDS: Final = 2048
 # Hosts, and destinations, in one usage report.
 MAX_TALKERS: Final = 50
 MAX_VLAN: Final = 4094
+NTP_PORT: Final = 123
 LEASE_MINUTES: Final = (2, 43_200)
 PROVIDERS, HEADQUARTERS = "providers", "headquarters"
 PROTOCOLS: Final = {"tcp": ("tcp",), "udp": ("udp",), "both": ("tcp", "udp")}
 # The kernel's connection helpers, with the protocols and port of their control connections.
 HELPERS: Final = {"ftp": ("tcp", 21), "tftp": ("udp", 69), "sip": ("both", 5060), "pptp": ("tcp", 1723)}
+_TIME_ZONE: Final = re.compile(r"(?:[\w+-]{1,30}(?:/[\w+-]{1,30}){0,2})?", re.ASCII)
+_IPV4_OR_NONE: Final = or_empty(address(4))
 _PORT: Final = whole(1, 65_535)
 
 
@@ -146,6 +154,8 @@ class Forward:
         target_port: 0 keeps the port.
         sources: the prefixes that may connect from outside; none: all.
         via: whose uplinks it is on. With ``headquarters``, this gateway translates only for its own hosts.
+        uplink: the only one that it is on; empty: all.
+        address: one of the further public addresses; empty: the uplinks' own.
     """
 
     name: Annotated[str, word(130)]
@@ -154,8 +164,10 @@ class Forward:
     last_port: Annotated[int, _PORT]
     target: Annotated[str, address(4)]
     target_port: Annotated[int, whole(0, 65_535), OMIT] = 0
-    sources: Annotated[tuple[str, ...], items(prefix(4), 0, MAX_SOURCES), OMIT] = ()
+    sources: Annotated[tuple[str, ...], items(prefix(4), 0, MAX_SOURCE_PREFIXES), OMIT] = ()
     via: Annotated[str, choice(PROVIDERS, HEADQUARTERS), OMIT] = PROVIDERS
+    uplink: Annotated[str, or_empty(interface_of), OMIT] = ""
+    address: Annotated[str, _IPV4_OR_NONE, OMIT] = ""
 
     @property
     def ports(self) -> str:
@@ -169,6 +181,31 @@ class Forward:
 
 
 @dataclass(frozen=True, slots=True)
+class StaticRoute:
+    """A network behind a router of the LAN."""
+
+    prefix: Annotated[str, prefix(4, 6)]
+    via: Annotated[str, address(4, 6)]
+
+
+@dataclass(frozen=True, slots=True)
+class PublicAddress:
+    """A further address on an uplink."""
+
+    uplink: Annotated[str, interface_of]
+    address: Annotated[str, address(4)]
+
+
+@dataclass(frozen=True, slots=True)
+class Exit:
+    """The uplink by which some hosts break out while it works. Without ``address`` they get the uplink's own."""
+
+    source: Annotated[str, prefix(4)]
+    uplink: Annotated[str, interface_of]
+    address: Annotated[str, _IPV4_OR_NONE, OMIT] = ""
+
+
+@dataclass(frozen=True, slots=True)
 class LanSpec:
     """The site of a gateway.
 
@@ -179,6 +216,9 @@ class LanSpec:
         proxy_addresses: further addresses of the gateway, with which its TCP proxy uses every link.
         filters: the live web filters of the site's chains.
         lists: the digests of the block lists that those and ``rules`` name. One without entries is missing.
+        groups: those that ``rules`` name.
+        time_zone: of the site, if a rule has a schedule.
+        exits: the first that contains a host applies.
     """
 
     networks: Annotated[tuple[Network, ...], items(record(Network), 0, MAX_NETWORKS), OMIT] = ()
@@ -195,6 +235,14 @@ class LanSpec:
     blocked_hosts: Annotated[tuple[str, ...], items(parse_host, 0, MAX_BLOCKED), OMIT] = ()
     filters: Annotated[tuple[NameFilter, ...], items(record(NameFilter), 0, MAX_FILTERS), OMIT] = ()
     lists: Annotated[Mapping[str, str] | None, parse_list_versions, OMIT] = None
+    groups: Annotated[Groups | None, parse_groups, OMIT] = None
+    time_zone: Annotated[str, pattern(_TIME_ZONE, "a time zone such as Europe/Paris"), OMIT] = ""
+    routes: Annotated[tuple[StaticRoute, ...], items(record(StaticRoute), 0, MAX_ROUTES), OMIT] = ()
+    public_addresses: Annotated[
+        tuple[PublicAddress, ...], items(record(PublicAddress), 0, MAX_PUBLIC_ADDRESSES), OMIT
+    ] = ()
+    exits: Annotated[tuple[Exit, ...], items(record(Exit), 0, MAX_PUBLIC_ADDRESSES + MAX_NETWORKS), OMIT] = ()
+    serves_time: Annotated[bool, flag_of, OMIT] = False
 
     @property
     def has_resolver(self) -> bool:
@@ -207,7 +255,24 @@ class LanSpec:
             return (self.people or {}).get(str(endpoint), ())
         if endpoint.kind == "site":
             return (self.sites or {}).get(endpoint.value, ())
-        return (endpoint.value,) if endpoint.kind == "prefix" else ()
+        return prefixes_in(self.members_of(endpoint))
+
+    def members_of(self, endpoint: Endpoint) -> tuple[str, ...]:
+        """Return the addresses and host names that an endpoint lists."""
+        return endpoint.members(self.groups or {})
+
+    def services_of(self, rule: ZoneRule) -> tuple[Service, ...]:
+        """Return the services of a rule, with those of its groups."""
+        return rule.services_in(self.groups) if self.groups else rule.services
+
+    @property
+    def host_names(self) -> set[str]:
+        """The names whose addresses the rules need."""
+        return {name for rule in self.rules for name in rule.host_names(self.groups or {})}
+
+    def routed_by(self, network: Network) -> list[str]:
+        """Return the prefixes behind the routers of a network."""
+        return [each.prefix for each in self.routes if containing(each.via, network.prefixes)]
 
     def devices(self, *zones: str) -> set[str]:
         """Return the interfaces of the networks in some zones."""

@@ -156,18 +156,22 @@ class Interpreter:
         if kind in ("drop", "depends") or not is_guard:  # else it repeats what the feature's own table does
             self.events.append(replace(self._place, kind=kind, value=value[:200]))
 
-    def _run(self, table: Table, name: str) -> str:
-        """Return ``accept`` or ``drop``; empty at the end of the chain. The kernel permits no loops."""
+    def _run(self, table: Table, name: str, reason: str = "") -> str:
+        """Return ``accept`` or ``drop``; empty at the end of the chain. The kernel permits no loops.
+
+        Args:
+            reason: of the rule that led here, for the rules without a comment.
+        """
         if table[1].startswith(OWN_TABLES) and name.startswith(BALANCING_CHAINS):
             return ""
         expressions = Expressions(self._state, self._host, self._ruleset.sets[table])
         for rule in self._ruleset.rules[table, name]:
             self._place = TraceEvent(
-                "accept", self._place.hook, table[1], name, rule["handle"], rule.get("comment", "")
+                "accept", self._place.hook, table[1], name, rule["handle"], rule.get("comment", reason)
             )
             verdict, target = self._rule(rule["expr"], expressions)
             if verdict in ("jump", "goto"):
-                if (result := self._run(table, target)) or verdict == "goto":
+                if (result := self._run(table, target, self._place.reason)) or verdict == "goto":
                     return result
             elif verdict != "continue":
                 return "" if verdict == "return" else verdict

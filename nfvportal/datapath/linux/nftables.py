@@ -15,7 +15,7 @@ FAMILIES: Final = {4: "ip", 6: "ip6"}
 GUARD_TABLES, GUARD_CHAINS = "nfvportal_guard_", "guard_"
 # How the names of chains begin that only supervise the diversion by our netdev chains.
 DIVERSION_CHAINS: Final = "diversion_"
-# The same of chains that only choose between equivalent paths, by chance and by load.
+# The same of chains that only choose between equivalent paths, by chance, by load or from a cache.
 BALANCING_CHAINS: Final = "balancing_"
 INSTALL_ATTEMPTS: Final = 3
 # The first rules after a boot wait for a dozen kernel modules, on a machine that is starting everything else.

@@ -48,6 +48,7 @@ STEERING_PROTOCOL: Final = _one("Tunnels, QoS steering, reservations and the TCP
 PROTECTION_PROTOCOL: Final = _one("Route protection", "protocol", 202)
 PUBLIC_ADDRESS_PROTOCOL: Final = _one("Public addresses of chains", "protocol", 203)
 LAN_PROTOCOL: Final = _one("LAN routes during an address overlap", "protocol", 204)
+STATIC_PROTOCOL: Final = _one("Static routes and further public addresses", "protocol", 205)
 IPSEC_PROTOCOL: Final = _one("IPsec peers", "protocol", 206)
 INTERNET_PROTOCOL: Final = _one("Internet access", "protocol", 207)
 BGP_PROTOCOL: Final = _one("BGP", "protocol", 209)

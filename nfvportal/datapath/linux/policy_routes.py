@@ -20,6 +20,7 @@ from nfvportal.datapath.linux.netlink import (
     Route,
     Rule,
 )
+from nfvportal.datapath.linux.numbers import STATIC_PROTOCOL
 from nfvportal.datapath.linux.repairs import record_repair
 
 # Of a black hole behind the other routes to its prefix.
@@ -102,7 +103,14 @@ def main_routes(kernel: Netlink) -> list[Route]:
     """Return the main table. What BGP brings is left out: the Internet is no network of the site."""
     return [
         route
-        for protocol in (PROTOCOL_KERNEL, PROTOCOL_BOOT, PROTOCOL_STATIC, PROTOCOL_DHCP, PROTOCOL_OSPF)
+        for protocol in (
+            PROTOCOL_KERNEL,
+            PROTOCOL_BOOT,
+            PROTOCOL_STATIC,
+            PROTOCOL_DHCP,
+            PROTOCOL_OSPF,
+            STATIC_PROTOCOL,
+        )
         for route in kernel.routes(protocol)
         if route.table == TABLE_MAIN
     ]

@@ -64,7 +64,7 @@ class Sites(InventorySection):
     site_paths = ("pk",)
     bulk_path = "pk"
     individual = ("title", "latitude", "longitude")
-    steps = (Step("Site", ["name", "title", "latitude", "longitude"]), Step("Tags", ["tags"]))
+    steps = (Step("Site", ["name", "title", "latitude", "longitude", "time_zone"]), Step("Tags", ["tags"]))
     loses = "history and alarms"
     form = "nfvportal.portal.config.changes.core_forms:SiteForm"
 

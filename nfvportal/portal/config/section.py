@@ -100,6 +100,7 @@ class Section:
         effects: the dotted name of ``(records) -> functions that return a SitePanel``, for the preview of a change.
             It sees the changed database. The functions run after the rollback, so they may wait for devices.
         effect_fields: the fields that have such effects; by default, all.
+        effect_sections: other sections whose changes have the same effects.
         address_fields: the fields that may hold addresses of a LAN network, at any depth.
         has_local_addresses: whether those are always of the object's own site.
     """
@@ -136,6 +137,7 @@ class Section:
     form: ClassVar[str] = ""
     effects: ClassVar[str] = ""
     effect_fields: ClassVar[tuple[str, ...]] = ()
+    effect_sections: ClassVar[tuple[str, ...]] = ()
     address_fields: ClassVar[tuple[str, ...]] = ()
     has_local_addresses: ClassVar[bool] = False
 

@@ -1,5 +1,7 @@
 """The inventory's tables."""
 
+from zoneinfo import available_timezones
+
 from django.core.exceptions import ValidationError
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
@@ -33,6 +35,13 @@ class Site(models.Model):
     longitude = models.FloatField(
         null=True, blank=True, validators=[MinValueValidator(-180), MaxValueValidator(180)]
     )
+    time_zone = models.CharField(
+        max_length=64,
+        blank=True,
+        default="",
+        db_default="",
+        help_text="For the schedules of zone rules, e.g. Europe/Paris.",
+    )
     tags = models.JSONField(
         default=list,
         db_default=[],
@@ -52,8 +61,10 @@ class Site(models.Model):
         return f"/sites/{self.pk}/"
 
     def clean(self) -> None:
-        """Take a form's empty field for no tags."""
+        """Take a form's empty field for no tags, and check the time zone."""
         self.tags = self.tags or []
+        if self.time_zone and self.time_zone not in available_timezones():
+            raise ValidationError({"time_zone": "must be a time zone such as Europe/Paris"})
 
 
 class DeviceKind(models.TextChoices):

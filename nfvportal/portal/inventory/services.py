@@ -45,7 +45,7 @@ Entity = TypeVar("Entity", Site, Device, Interface, Link)
 
 # What people edit, per table; everything else is the portal's own.
 EDITABLE: dict[type[models.Model], tuple[str, ...]] = {
-    Site: ("name", "title", "latitude", "longitude", "tags"),
+    Site: ("name", "title", "latitude", "longitude", "time_zone", "tags"),
     Device: ("name", "site", "kind", "roles", "note"),
     Interface: ("device", "name", "mac", "addresses", "router"),
     Link: (
@@ -102,6 +102,8 @@ def entity_save(*, entity: Entity, actor: Actor) -> Entity:
                 for target in filter(None, (app.link_changed for app in registry().apps.values())):
                     resolve_name(target)(entity, stored)
             _affected_mark([entity, stored] if stored else [entity])
+            if before and isinstance(entity, Site) and before["time_zone"] != entity.time_zone:
+                devices_mark(entity.devices.values_list("pk", flat=True))
             action = f"inventory.{kind}_{'update' if before else 'create'}"
             audit_record(actor=actor, action=action, subject=str(entity), before=before, after=after)
     return entity
@@ -160,7 +162,7 @@ def fields_save(*, entity: Entity, fields: Mapping[str, Any], actor: Actor) -> E
 
 
 def _affected_mark(entities: Iterable[models.Model]) -> None:
-    """Mark the devices whose desired states may change with some entities. No state depends on a site's fields."""
+    """Mark the devices whose desired states may change with some entities."""
     for entity in entities:
         if isinstance(entity, Link):
             devices_mark([entity.a.device_id, entity.b.device_id])

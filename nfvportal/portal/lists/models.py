@@ -1,7 +1,9 @@
-"""Tables of block lists and their versions."""
+"""Tables of block lists and their versions, and of the groups that rules name."""
 
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
+
+from nfvportal.common.inputs.groups import ADDRESSES, PORTS
 
 TYPED_LENGTH_MAX = 2_000_000
 
@@ -91,3 +93,40 @@ class ListVersion(models.Model):
 
     def __str__(self) -> str:
         return f"{self.block_list} {self.sha256[:12]}"
+
+
+class RuleGroup(models.Model):
+    """Addresses or ports under one name. An entry is a member, a member with a comment, or only a comment."""
+
+    name = models.CharField(
+        max_length=64, unique=True, help_text="Rules refer to it as addresses:NAME or ports:NAME."
+    )
+    kind = models.CharField(
+        "holds", max_length=9, default=ADDRESSES, choices={ADDRESSES: "Addresses and hosts", PORTS: "Ports"}
+    )
+    entries = models.JSONField(
+        help_text="Addresses, prefixes, ranges such as 10.1.1.5-10.1.1.20 and host names; or services such as "
+        "tcp:80,443. A # starts a comment."
+    )
+
+    class Meta:
+        verbose_name = "address or port group"
+        verbose_name_plural = "address and port groups"
+        ordering = ("name",)
+
+    def __str__(self) -> str:
+        return self.name
+
+    def get_absolute_url(self) -> str:
+        """Return the page of all groups."""
+        return "/lists/groups/"
+
+    @property
+    def reference(self) -> str:
+        """How rules name it."""
+        return f"{self.kind}:{self.name}"
+
+    @property
+    def members(self) -> tuple[str, ...]:
+        """Its distinct entries, without the comments."""
+        return tuple(dict.fromkeys(filter(None, (each.partition("#")[0].strip() for each in self.entries))))

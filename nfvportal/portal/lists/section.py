@@ -1,16 +1,18 @@
-"""The configuration section of block lists."""
+"""The configuration sections of block lists and of groups."""
 
 from collections.abc import Mapping
 
 from django import forms
 from django.db.models import QuerySet
 
+from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.config.section import Data, Section
-from nfvportal.portal.lists.api.views import BlockListSerializer
-from nfvportal.portal.lists.models import BlockList
+from nfvportal.portal.lists.api.views import BlockListSerializer, RuleGroupSerializer
+from nfvportal.portal.lists.groups import group_delete, group_save
+from nfvportal.portal.lists.models import BlockList, RuleGroup
 from nfvportal.portal.lists.services import list_delete, list_save
 from nfvportal.portal.web.pages.form_layout import Step
-from nfvportal.portal.web.pages.widgets import ListField, TextField
+from nfvportal.portal.web.pages.widgets import LinesField, ListField, TextField
 
 SKIPPED_SHOWN = 5
 
@@ -50,6 +52,31 @@ class BlockLists(Section):
             "entries": TextField(widget=forms.Textarea({"rows": 8, "spellcheck": "false"})),
             "countries": ListField(),
         }
+
+
+class RuleGroups(Section):
+    """Addresses, host names or ports under one name, for zone rules, port forwards and the firewalls of chains."""
+
+    serializer = RuleGroupSerializer
+    reads = Role.VIEWER
+    manual = "wan/rules.md#groups"
+    address_fields = ("entries",)
+
+    def rows(self) -> QuerySet[RuleGroup]:
+        """Return all groups."""
+        return RuleGroup.objects.all()
+
+    def save(self, row: RuleGroup | None, fields: Data) -> RuleGroup:
+        """Create or change a group."""
+        return group_save(row=row or RuleGroup(), fields=fields, actor=self.actor)
+
+    def delete(self, row: RuleGroup) -> None:
+        """Delete one that nothing uses."""
+        group_delete(row=row, actor=self.actor)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return a line for each entry."""
+        return {"entries": LinesField()}
 
 
 def skipped_warnings(lines: list[str], count: int) -> list[str]:

@@ -6,5 +6,6 @@ from nfvportal.portal.lists import views
 
 urlpatterns = [
     path("", views.index, name="block-lists"),
+    path("groups/", views.group_index, name="rule-groups"),
     path("files/<slug:sha256>", views.list_file, name="block-list-file"),
 ]

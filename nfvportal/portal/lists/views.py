@@ -1,4 +1,4 @@
-"""The page of block lists, and the files that devices download."""
+"""The pages of block lists and of groups, and the files that devices download."""
 
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
@@ -8,7 +8,8 @@ from nfvportal.portal.accounts.access import Role, role_required
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.inventory.services import device_authenticate
 from nfvportal.portal.lists.catalogue import PUBLIC_LISTS
-from nfvportal.portal.lists.models import ListVersion
+from nfvportal.portal.lists.groups import group_uses
+from nfvportal.portal.lists.models import ListVersion, RuleGroup
 from nfvportal.portal.lists.selectors import lists_with_versions, running_jobs, uses_of
 from nfvportal.portal.lists.services import host_of
 
@@ -34,6 +35,22 @@ def index(request: HttpRequest) -> HttpResponse:
     ]
     shown = {"lists": lists, "offered": offered, "add_url": object_url("block_lists")}
     return render(request, "lists/index.html", shown)
+
+
+@role_required(Role.VIEWER)
+def group_index(request: HttpRequest) -> HttpResponse:
+    """Show the groups of addresses and ports, and what uses each."""
+    uses = list(group_uses())
+    groups = [
+        {
+            "row": row,
+            "members": row.members,
+            "uses": [use for use in uses if row.reference in use.references],
+            "edit_url": object_url("rule_groups", row.pk),
+        }
+        for row in RuleGroup.objects.all()
+    ]
+    return render(request, "lists/groups.html", {"groups": groups, "add_url": object_url("rule_groups")})
 
 
 @require_safe

@@ -1,5 +1,7 @@
 """A state as a configuration file."""
 
+from datetime import UTC, datetime, timedelta
+
 from tests.bed.ipsec import KEY
 from tests.bed.partner import ADDRESS, NETWORK
 from tests.system.walk.state import (
@@ -7,8 +9,13 @@ from tests.system.walk.state import (
     BACKUP,
     EXCEPTING,
     FOR_B,
+    FOR_HOST,
+    FOR_NETWORK,
+    LAB,
     LAPTOP,
+    LATER,
     LISTED,
+    NOW,
     SITES,
     STANDBY,
     TCP,
@@ -23,15 +30,20 @@ from tests.system.walk.state import (
 )
 
 KEYS = {  # the sections in the order in which they can be created, and the key of their objects
-    "block_lists": ("name",),
+    "block_lists": ("name",), "rule_groups": ("name",),
     "devices": ("name",), "wan.uplinks": ("gateway", "interface"), "links": ("name",),
     "wan.networks": ("gateway", "name"), "wan.site_pairs": ("name",), "wan.wan_settings": ("gateway",),
     "wan.remote_access": ("gateway",), "wan.people_groups": ("name",), "wan.ipsec_peers": ("gateway", "name"),
+    "wan.static_routes": ("gateway", "prefix"), "wan.public_addresses": ("gateway", "address"),
     "wan.gateway_routing": ("gateway",), "wan.zone_policies": ("name",), "wan.lan_settings": ("gateway",),
     "wan.port_forwards": ("gateway", "name"), "chains.attachment_points": ("device",), "chains.appliances": ("name",),
     "chains.chains": ("name",), "slices.slices": ("name",), "wan.dhcp_reservations": ("gateway", "mac"),
     "wan.standby_gateways": ("gateway",),
 }  # fmt: skip
+EXITS = {1: ["a=wan1"], 3: ["a=wan3"], FOR_NETWORK: [f"a={FOR_NETWORK}"]}
+# With this many, open connections skip the rules.
+UNUSED_RULES = [f"deny 172.16.0.{at}/32 to any" for at in range(20)]
+IN_THREE_DAYS = f"{datetime.now(UTC) + timedelta(days=3):%a}".lower()
 SERVED = "10.11.0.0/16"  # what the IPsec peer routes to b1
 # A branch has these objects without naming them.
 IMPLIED = ("wan.uplinks", "wan.wan_settings")
@@ -55,7 +67,7 @@ DEFAULTS = {
     },
     "wan.gateway_routing": {"connects_branches": False, "direct_tunnels": "uninspected"},
     "wan.lan_settings": {"blocked_hosts": []},
-    "wan.port_forwards": {"via": "providers", "protocol": "tcp", "sources": []},
+    "wan.port_forwards": {"via": "providers", "protocol": "tcp", "sources": [], "only_on": ""},
     "chains.attachment_points": {"covers_all_networks": True, "on_failure": "closed"},
     "chains.chains": {"skips": []},
 }
@@ -126,6 +138,17 @@ def document(state):
 
     add("block_lists", name="names", entries="blocked.test")
     add("block_lists", name="web", kind="addresses", entries=f"{WEB}\n{WEB_6}")
+    add("rule_groups", name="web", kind="addresses", entries=[WEB, WEB_6])
+    add("rule_groups", name="own", kind="ports", entries=[f"tcp:{TCP}", f"udp:{UDP}"])
+    if state["b1.route"]:
+        add("wan.static_routes", gateway="b1", prefix=LAB, via=address(state, "b1a"), is_offered=True)
+    if state["b1.exit"] in (FOR_NETWORK, FOR_HOST):
+        host = (
+            {"host": address(state, "b1a"), "open_ports": f"tcp:{TCP}"}
+            if state["b1.exit"] == FOR_HOST
+            else {}
+        )
+        add("wan.public_addresses", gateway="b1", address=state["b1.exit"], uplink="wan1", **host)
     direct = "uninspected" if state["hq.direct"] else "off"
     add("wan.gateway_routing", gateway="hq", connects_branches=state["hq.connects"], direct_tunnels=direct)
     add("wan.people_groups", name="staff", members=["admin"])
@@ -162,13 +185,18 @@ def document(state):
                 mac=mac_of(site + name),
                 address=address(state, site + name),
             )
-        add("wan.zone_policies", name=site, rules=own["rules"])
+        add(
+            "wan.zone_policies",
+            name=site,
+            rules=[*UNUSED_RULES * own["many"], *map(_with_times, own["rules"])],
+        )
         add(
             "wan.lan_settings",
             gateway=site,
             zone_policy=site,
             counts_usage=own["usage"],
             blocked_hosts=[mac_of(site + own["block"])] if own["block"] else [],
+            exits=EXITS.get(own.get("exit"), []),
         )
         for slot in (1, 2):
             if each := own[f"forward{slot}"]:
@@ -178,6 +206,7 @@ def document(state):
                     name=f"forward{slot}",
                     ports=str(forward_port(site, slot)),
                     via=each["via"],
+                    only_on=each.get("only_on", ""),
                     protocol=each["protocol"],
                     target=each["target"],
                     target_port=each["port"],
@@ -193,6 +222,10 @@ def document(state):
             settings = {"internet_access": own["internet"]} if site == "hq" else _gateway_settings(own)
             add("wan.wan_settings", gateway=site, **settings)
     return found
+
+
+def _with_times(rule):
+    return rule.replace(NOW, "during daily 00:00-24:00").replace(LATER, f"during {IN_THREE_DAYS} 00:00-24:00")
 
 
 def _capacity_bps(site, n):

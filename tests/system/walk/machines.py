@@ -34,7 +34,9 @@ from tests.system.walk.state import (
     BACKUP,
     BACKUP_ADDRESS,
     FIRST,
+    FOR_NETWORK,
     HOSTS,
+    LAB_HOST,
     SITES,
     STANDBY,
     UDP,
@@ -106,6 +108,7 @@ def cable(bed):
         sh(host, "sysctl -qw net.ipv6.conf.default.accept_ra=0 net.ipv4.ping_group_range='0 0'")
         ip(host, f"link add eth0 address {mac_of(host)} up type bridge mcast_snooping 0")
         ip(host, f"link add first master eth0 up type veth peer name lan{host[2]} netns {host[:2]}")
+    ip("b1a", f"address add {LAB_HOST} dev lo")
     options = "--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/#/"
     options += f" --address=/www.example/blocked.test/{WEB}"
     bed.start("net", "dnsmasq", *options.split())
@@ -116,7 +119,10 @@ def cable(bed):
             for _, interface in socket.if_nameindex():
                 offloads_on(interface)
     follow(None, FIRST)
-    return {"sites": [{"name": site} for site in (*SITES, BACKUP)], "interfaces": interfaces}
+    return {
+        "sites": [{"name": site, "time_zone": "UTC"} for site in (*SITES, BACKUP)],
+        "interfaces": interfaces,
+    }
 
 
 def _add_spares():
@@ -189,6 +195,8 @@ def follow(before, after):
         ):
             sh("net", f"ip link set {site}-wan{n} {'down' if after[f'{site}.cut'] == n else 'up'}")
             if n != after[f"{site}.cut"]:
+                if (site, n) == ("b1", 1):
+                    ip("net", f"route replace {FOR_NETWORK[:-1]}0/30 via {public(site, n)}")
                 _route_to(site, n)
             if n in plugged(after, site):
                 plug(site, n)

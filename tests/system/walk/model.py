@@ -1,6 +1,7 @@
 """What the manual says of each flow. It imports nothing from the product.
 
-Sources: ``docs/wan/{lan,internet,routing,remote-access,ipsec}.md`` and ``docs/chains/{attachment,concepts}.md``.
+Sources: ``docs/wan/{lan,rules,addresses,internet,routing,remote-access,ipsec}.md``
+and ``docs/chains/{attachment,concepts}.md``.
 """
 
 import itertools
@@ -10,10 +11,15 @@ from tests.system.walk.state import (
     BACKUP_ADDRESS,
     EXCEPTING,
     FOR_B,
+    FOR_HOST,
+    FOR_NETWORK,
     HOSTS,
     HQ_LINES,
     HTTP,
+    LAB_HOST,
     LAPTOP,
+    LATER,
+    NOW,
     PEER,
     PEER_NAME,
     PEOPLE,
@@ -25,6 +31,7 @@ from tests.system.walk.state import (
     WEB,
     WEB_6,
     address,
+    exit_line,
     forward_port,
     is_managed,
     laptop_endpoint,
@@ -108,7 +115,32 @@ class Model:
             found |= self.from_laptop(services)
         if state["b1.peer"]:
             found |= self.with_peer(services)
+        found |= self.to_lab() | self.to_further_address()
         return {flow: outcome for flow, outcome in found.items() if outcome.server != "?"}
+
+    def to_lab(self):
+        """A network behind a router belongs to that router's network. Chains know networks by their prefixes."""
+        found = {}
+        for client in (
+            ("hqa", "b2a", "b1b") if not (self.state["b1.attachment"] or self.state["b1.block"]) else ()
+        ):
+            if source := address(self.state, client):
+                flow = Flow(client, source, LAB_HOST, "tcp", TCP)
+                is_published = (
+                    any(self.state[f"b1.forward{slot}"] for slot in (1, 2)) or self.state["b1.exit"]
+                )
+                if self.state["b1.route"] and not is_published:
+                    found[flow] = self.to_host(flow, "b1a")
+        return found
+
+    def to_further_address(self):
+        """Only the open port of a 1:1 NAT answers."""
+        if self.state["b1.exit"] not in (FOR_NETWORK, FOR_HOST) or 1 not in working(self.state, "b1"):
+            return {}
+        closed, opened = (Flow("web", WEB, self.state["b1.exit"], "tcp", port) for port in (HTTP, TCP))
+        inner = opened._replace(destination=address(self.state, "b1a"))
+        passes = self.state["b1.exit"] == FOR_HOST and self.allow(("b1",), inner, "b1a", True)
+        return {closed: Outcome(None), opened: Outcome("b1a" if passes else None, (WEB,))}
 
     def from_laptop(self, services):
         """``docs/wan/remote-access.md``: a device is a host of an isolated network."""
@@ -182,13 +214,18 @@ class Model:
             return word == end
         if end == PEER:
             return word in ("any", PEER_NAME)
-        names = ["internet", "list:web"] if end == "web" else [f"site:{end[:2]}"]
+        names = ["internet", "list:web", "addresses:web"] if end == "web" else [f"site:{end[:2]}"]
         if end != "web":
             names += [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
         return word in ("any", its_address, *names, *PEOPLE * ((site, end) == ("b1", LAPTOP)))
 
-    def rules_from(self, site, flow):
-        for action, source, _, destination, *services in map(str.split, self.state[f"{site}.rules"]):
+    def rules_from(self, site, flow, is_for_names=False):
+        """For names, a rule with a schedule counts if it allows."""
+        for rule in self.state[f"{site}.rules"]:
+            if rule.startswith("deny") and "during" in rule if is_for_names else LATER in rule:
+                continue
+            plain = rule.replace(NOW, "").replace(LATER, "").replace("ports:own", f"tcp:{TCP} udp:{UDP}")
+            action, source, _, destination, *services = plain.split()
             opens_peer = flow.client != PEER or source == PEER_NAME
             if self.matches(site, source, flow.client, flow.source) and (opens_peer or action == "deny"):
                 yield action == "allow", destination, services
@@ -206,7 +243,7 @@ class Model:
         return False if PEER in (flow.client, server) else None
 
     def gets_public_names(self, site, flow):
-        for is_allowed, destination, services in self.rules_from(site, flow):
+        for is_allowed, destination, services in self.rules_from(site, flow, is_for_names=True):
             if (
                 destination in ("any", "internet", "list:web")
                 if is_allowed
@@ -228,6 +265,8 @@ class Model:
         published = [
             (each["target"], each["protocol"], each["port"]) for each in forwards if not each["sources"]
         ]
+        if (site, self.state["b1.exit"]) == ("b1", FOR_HOST):
+            published.append((address(self.state, "b1a"), "tcp", TCP))
         is_published = (flow.destination, flow.protocol, flow.port) in published
         return self.zone(site, server) in (None, "trusted") or is_forwarded or is_published
 
@@ -307,13 +346,19 @@ class Model:
             )
         sites = (site, "hq") if mode == "headquarters" else (site,)
         exits = tuple(public(sites[-1], n) for n in working(self.state, sites[-1]))
+        if (flow.client, mode) == ("b1a", "local") and exit_line(self.state) in working(self.state, site):
+            chosen = self.state["b1.exit"]
+            if flow.kind == "steady" or self.translated(flow) != flow:
+                return Outcome("?")  # an open connection keeps its address
+            exits = (chosen if chosen in (FOR_NETWORK, FOR_HOST) else public(site, chosen),)
         if flow.kind == "steady" and classes:
             return Outcome("?")  # "a connection's first packet decides"
         return Outcome("web" if mode != "off" and self.allow(sites, flow, "web") else None, exits, sites)
 
     def to_gateway(self, flow):
         site = flow.client[:2]
-        if flow.port == 53 and self.state[f"{site}.internet"] == "off":
+        has_scheduled = any("gateway" in rule and "during" in rule for rule in self.state[f"{site}.rules"])
+        if flow.port == 53 and (self.state[f"{site}.internet"] == "off" or has_scheduled):
             return Outcome("?")
         verdict = self.rule_verdict(site, flow, "gateway")
         if flow.port != 53:
@@ -336,6 +381,7 @@ class Model:
         if (
             not server
             or forward["protocol"] != flow.protocol
+            or (forward.get("only_on") and flow.destination != public(site, 1))
             or entry != ("hq" if forward["via"] == "headquarters" else site)
         ):
             return Outcome(None if flow.client == "web" else "?")

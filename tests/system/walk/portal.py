@@ -59,7 +59,10 @@ class Portal:
         path = (section if "." in section else f"inventory.{section}").replace(".", "/").replace(
             "_", "-"
         ) + "/"
-        path = path.replace("standby-gateways", "standbys").replace("inventory/block-lists", "block-lists")
+        path = path.replace("standby-gateways", "standbys")
+        path = path.replace("inventory/block-lists", "block-lists").replace(
+            "inventory/rule-groups", "rule-groups"
+        )
         if not old:
             new = without_defaults(section, new)
         if section == "chains.chains":
@@ -109,8 +112,9 @@ class Portal:
         ]
         changed = [key for key in new if new[key] != old.get(key)]
         for key in sorted(
-            gone + changed, key=lambda key: key in gone and key[0] in ("links", "wan.uplinks")
-        ):  # a link leaves its pair first
+            gone + changed,
+            key=lambda key: key in gone and key[0] in ("wan.public_addresses", "links", "wan.uplinks"),
+        ):  # a link leaves its pair first, and a network its address
             if key[0] == "chains.chains":
                 until(180, self.pending_devices)
             self.write(key[0], old.get(key), new.get(key))

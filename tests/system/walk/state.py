@@ -25,12 +25,23 @@ PEOPLE = ("person:admin", "group:staff")
 # The host behind the IPsec peer of b1, and how rules name it.
 PEER, PEER_HOST, PEER_NAME = "partner-host", "172.30.0.10", "peer:acme"
 
+# At b1: two further addresses on wan1, and a network behind the host b1a.
+FOR_NETWORK, FOR_HOST, LAB, LAB_HOST = "198.18.0.1", "198.18.0.2", "10.11.50.0/24", "10.11.50.10"
+# What ends a rule whose schedule applies all the time, or not during the walk.
+NOW, LATER = "during now", "during later"
+
 BONDING = ("rates", "spread", "proxy6", "balance")
 # A branch that is "deleted" has no site pair, and so is an office by itself.
 FIRST = {"hq.connects": False, "hq.direct": True, "b1.r": None, "b1.peer": False, "b2.standby": False}
-FIRST |= {"hq.uplinks": [], "hq.internet": "unmanaged", "hq.cut": None}
+FIRST |= {"hq.uplinks": [], "hq.internet": "unmanaged", "hq.cut": None, "b1.exit": None, "b1.route": False}
 for _site in SITES:
-    _own = {"a": {"subnet": 1, "zone": "trusted", "ipv6": True}, "b": None, "rules": [], "usage": True}
+    _own = {
+        "a": {"subnet": 1, "zone": "trusted", "ipv6": True},
+        "b": None,
+        "rules": [],
+        "usage": True,
+        "many": False,
+    }
     _own |= dict.fromkeys(("forward1", "forward2", "attachment", "block", "skips", *CHAINS))
     if _site in BRANCHES:
         _own |= {
@@ -92,6 +103,11 @@ def working(state, site):
     return [n for n in plugged(state, site) if n != state[f"{site}.cut"]]
 
 
+def exit_line(state):
+    """Return the line that the network a of b1 prefers: "exit" is its number, or an address on wan1."""
+    return 1 if state["b1.exit"] in (FOR_NETWORK, FOR_HOST) else state["b1.exit"]
+
+
 def is_managed(state, site):
     return state[f"{site}.internet"] != "unmanaged"
 
@@ -123,6 +139,14 @@ def is_valid(state):
             return False
         if state[f"{site}.nat"] and any(rule.startswith("deny 10.") for rule in state[f"{site}.rules"]):
             return False
+    if state["b1.exit"] and not (is_managed(state, "b1") and exit_line(state) in state["b1.uplinks"]):
+        return False
+    if any(
+        (state[f"{site}.forward{slot}"] or {}).get("only_on") and 1 not in state[f"{site}.uplinks"]
+        for site in SITES
+        for slot in (1, 2)
+    ):
+        return False
     if is_managed(state, "hq") and not state["hq.uplinks"]:
         return False
     if state["hq.cut"] and not (is_managed(state, "hq") and state["hq.cut"] in state["hq.uplinks"]):

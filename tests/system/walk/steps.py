@@ -15,8 +15,12 @@ from tests.system.walk.state import (
     EXCEPTING,
     FIRST,
     FOR_B,
+    FOR_HOST,
+    FOR_NETWORK,
     HOSTS,
     HTTP,
+    LATER,
+    NOW,
     PEER_NAME,
     PEOPLE,
     REMOTE_NETWORK,
@@ -56,18 +60,20 @@ def draw_rules(dice, old, host_address):
         "any",
         "internet",
         "list:web",
+        "addresses:web",
         "sites",
         "network:a",
         "network:b",
         f"zone:{pick(ZONES)}",
         f"site:{pick(list(SITES))}",
     ]
-    service = pick(("", "tcp", f"tcp:{TCP}", f"udp:{UDP}", "icmp", f"tcp:{HTTP} udp"))
+    service = pick(("", "tcp", f"tcp:{TCP}", f"udp:{UDP}", "icmp", f"tcp:{HTTP} udp", "ports:own"))
+    service += pick(("", "", "", f" {NOW}", f" {LATER}"))
     is_b1 = host_address.startswith("10.11.")
     ends += [PEER_NAME] * 2 * is_b1
     source = pick(ends + list(PEOPLE) * is_b1)
     destination = pick([each for each in (*ends, "gateway") if not each == source == "list:web"])
-    return [f"{pick(('allow', 'deny'))} {source} to {destination} {service}".strip(), *old]
+    return [f"{pick(('allow', 'deny'))} {source} to {destination} {service.strip()}".strip(), *old]
 
 
 def draw_value(dice, state, site, name):
@@ -100,6 +106,7 @@ def draw_value(dice, state, site, name):
                 "port": port,
                 "target": address(state, host),
                 "sources": sources,
+                "only_on": pick(("", "", "wan1")) * (via == "providers"),
             }
         case "internet" if site == "hq":
             return pick(("local", "unmanaged"))
@@ -118,6 +125,8 @@ def draw_value(dice, state, site, name):
                 "covers_all_networks": pick((True, True, False)),
                 "on_failure": pick(("closed", "closed", "open")),
             }
+        case "exit":
+            return pick((1, 3, FOR_NETWORK, FOR_HOST))
         case "block":
             return host[2]
         case "nat" | "skips":
@@ -150,7 +159,17 @@ WEIGHTS = {
     "cut": 2,
 }
 WEIGHTS |= {"standby": 3, "guests": 3, "forward1": 2, "usage": 0.5, "disjoint": 0.5, "fallback": 0.5}
-WEIGHTS |= {"spread": 2, "proxy6": 2, "rates": 0.5, "skips": 6, "deleted": 1.5, "r": 4, "peer": 4}
+WEIGHTS |= {
+    "spread": 2,
+    "proxy6": 2,
+    "rates": 0.5,
+    "skips": 6,
+    "deleted": 1.5,
+    "exit": 3,
+    "many": 2,
+    "r": 4,
+    "peer": 4,
+}
 
 
 def draw_step(dice, state, undo):

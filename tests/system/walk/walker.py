@@ -31,10 +31,12 @@ from tests.system.walk.state import (
     BRANCHES,
     CHAINS,
     FIRST,
+    FOR_HOST,
     HOSTS,
     HQ,
     HQ_LINES,
     HTTP,
+    LAB_HOST,
     LAPTOP,
     PEER,
     SITES,
@@ -248,6 +250,8 @@ class Walk:
             return True
         if PEER in (flow.client, earlier[flow].server):
             return "b1.flush" in changed
+        if "b1.a" in changed and flow.destination in (LAB_HOST, FOR_HOST):
+            return True
         if "flush" in names:
             return True  # packets go astray until the repair
         if flow.port == TRANSLATED and names & {"nat", "attachment"}:
@@ -258,7 +262,9 @@ class Walk:
             return "hq.flap" in changed or bool(
                 self.can_avoid_headquarters(flow.client[:2]) and names & {"flap", "cut", "kill"}
             )
-        moves = {"flap", "cut", "uplinks"} | ({"internet", "classes"} if not earlier[flow].seen_as else set())
+        moves = {"flap", "cut", "uplinks", "exit"} | (
+            {"internet", "classes"} if not earlier[flow].seen_as else set()
+        )
         return earlier[flow][:2] != self.outcomes[flow][:2] or bool(
             names & {*moves, f"forward{flow.port % 10}" * (flow.port > 9000)}
         )

@@ -34,7 +34,7 @@ LEFT_OUT = {
         "wan.networks": "dhcp_range lease_minutes dhcp_options",
         "wan.dynamic_dns": "gateway name protocol server login password address_url",
         "wan.dhcp_reservations": "name",
-        "wan.lan_settings": "has_resolver domain name_servers forwarded_domains",
+        "wan.lan_settings": "has_resolver domain name_servers forwarded_domains serves_time",
         "wan.site_pairs": "name_servers",
     },
     "needs a kernel module that may be missing: tests/external/vm": {

@@ -32,6 +32,8 @@ GATEWAY_TABLES = (
     "networks",
     "dhcp-reservations",
     "port-forwards",
+    "public-addresses",
+    "static-routes",
     "lan-settings",
     "remote-access",
     "dynamic-dns",
@@ -118,6 +120,8 @@ REST: dict[str, dict[str, Rule]] = {
     "/api/v1/config/diff/": {"POST": Rule(ADMIN, 400)},
     "/api/v1/config/apply/": {"POST": Rule(ADMIN, 400)},
     "/api/v1/config/runs/{pk}/": {"GET": Rule(ADMIN)},
+    "/api/v1/rule-groups/": LISTED,
+    "/api/v1/rule-groups/{pk}/": EDITED,
     "/api/v1/block-lists/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
     "/api/v1/block-lists/{pk}/": {**EDITED, "GET": Rule(ADMIN)},
     "/api/v1/block-lists/{pk}/fetch/": {"POST": Rule(ADMIN, 400)},  # it has no source
@@ -354,6 +358,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/config/export/": {"GET": Rule(ADMIN)},
     "/config/runs/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 302)},
     "/lists/": READ,
+    "/lists/groups/": READ,
     "/lists/files/{sha256}": {"GET": Rule(ADMIN, 404)},  # or a device that uses the list
     "/config/netbox/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},
     "/config/netbox/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},

@@ -56,7 +56,7 @@ from nfvportal.portal.config.section import SystemActor
 from nfvportal.portal.interfaces.models import ActionRun
 from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from nfvportal.portal.jobs.models import Job
-from nfvportal.portal.lists.models import BlockList
+from nfvportal.portal.lists.models import BlockList, RuleGroup
 from nfvportal.portal.notices.models import Notice, Recipient, Silence
 from nfvportal.portal.notices.services import silence_save
 from tests.support.alarms import alarm_make
@@ -201,6 +201,7 @@ def _chain_things() -> dict[str, Any]:
         "/api/v1/chains/appliances/": appliance,
         "/chains/appliances/": appliance,
         "/api/v1/block-lists/": block_list,
+        "/api/v1/rule-groups/": RuleGroup.objects.create(name="tills", entries=["10.9.0.7"]),
         "/api/v1/block-list-versions/": block_list.versions.create(
             sha256="1", entry_count=0, skipped_count=0
         ),
@@ -248,6 +249,8 @@ def _lan_things(gateway: Device) -> dict[str, Any]:
         "/api/v1/wan/dhcp-reservations/": gateway.dhcp_reservations.create(
             mac="02:00:00:00:00:07", address="10.9.0.7"
         ),
+        "/api/v1/wan/public-addresses/": gateway.public_addresses.create(address="192.0.2.9", uplink="wan1"),
+        "/api/v1/wan/static-routes/": gateway.static_routes.create(prefix="10.8.0.0/24", via="10.9.0.2"),
         "/api/v1/wan/port-forwards/": gateway.port_forwards.create(name="f", ports="8443", target="10.9.0.7"),
         "/api/v1/wan/lan-settings/": lan.LanSettings.objects.create(gateway=gateway),
         **dict.fromkeys(("/api/v1/wan/uplinks/", "/api/v1/wan/uplink-status/"), uplink),

@@ -38,7 +38,7 @@ NONE, INTERNAL, PUBLIC, ALL = Access.NONE, Access.INTERNAL, Access.PUBLIC, Acces
 )
 def test_access(zone, rules, expected):
     lan = LanSpec(sites={"here": ("10.1.0.0/24",)})
-    found = name_access("own", zone, ["10.1.0.0/24", "fd00:1::/64"], rules_of(rules), lan.prefixes_of)
+    found = name_access("own", zone, ["10.1.0.0/24", "fd00:1::/64"], rules_of(rules), lan)
     assert list(found.items()) == list(expected.items())
 
 

@@ -74,7 +74,7 @@ def test_number_of_queries_does_not_grow_with_the_branches() -> None:
     few = [_queries(function, device) for function, device in ASKED]
     branches_make(range(2, 51), hq)
     assert [_queries(function, device) for function, device in ASKED] == few
-    assert max(few) <= 24
+    assert max(few) <= 27
 
 
 def test_sweep_asks_as_little_for_many_gateways_and_finds_what_nobody_marked() -> None:
@@ -83,7 +83,7 @@ def test_sweep_asks_as_little_for_many_gateways_and_finds_what_nobody_marked() -
     devices_reconcile()
     with CaptureQueriesContext(connection) as queries:
         assert devices_reconcile() == 21
-    assert len(queries) <= 31
+    assert len(queries) <= 34
     Link.objects.filter(name="b2-dsl").update(capacity_bps=1_000_000)
     DesiredState.objects.filter(device__name="b3-gw").update(problem="of the past")
     Device.objects.filter(name="b4-gw").update(roles=[])

@@ -71,7 +71,10 @@ def _prefix(title: str) -> Property:
 
 
 def _endpoint(title: str) -> Property:
-    return _prefix(title) | {"format": "endpoint", "x-values": "address, prefix or `network:NAME`"}
+    return _prefix(title) | {
+        "format": "endpoint",
+        "x-values": "address, prefix, `network:NAME` or `addresses:NAME`",
+    }
 
 
 def _flows_max(default: int) -> Property:
@@ -123,8 +126,9 @@ _FIREWALL_RULE: Final = _object(
 _FIREWALL: Final = _object(
     rules=_list(
         "Rules",
-        "The first matching rule applies. Source and destination are addresses, prefixes or `network:NAME`. "
-        "Services are written like `tcp:80,443 udp:53 icmp`.",
+        "The first matching rule applies. Source and destination are addresses, prefixes, `network:NAME` or "
+        "`addresses:NAME`. "
+        "Services are written like `tcp:80,443 udp:53 icmp ports:NAME`.",
         _FIREWALL_RULE,
         4096,
         x_item="rule",

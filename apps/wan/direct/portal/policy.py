@@ -9,13 +9,14 @@ from apps.wan.formats.lan_spec import HEADQUARTERS, is_mac
 from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.internet.portal.specs import needs_proxy
 from apps.wan.lan.portal.models import LanSettings, PortForward
-from apps.wan.lan.portal.specs import site_prefixes
+from apps.wan.lan.portal.specs import groups_of, site_prefixes
 from apps.wan.pairs.portal.mapping import is_in_service
 from apps.wan.pairs.portal.models import CARRIES_INTERNET, SitePair, VirtualSubnet, WanLink
-from apps.wan.routing.portal.models import ALWAYS, OFF, BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.models import ALWAYS, OFF, GatewayRouting, behind_routers
 from apps.wan.shared.engine.addresses import of_version
 from apps.wan.shared.engine.site_prefixes import containing
-from apps.wan.zones.engine.rules import Endpoint, rules_of
+from apps.wan.zones.engine.rules import BY_ADDRESS, Endpoint, rules_of
+from nfvportal.common.inputs.groups import host_names_in, prefixes_in
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.ports import inspected_ports
 
@@ -75,10 +76,8 @@ class Policy:
             "subnets", "links__link__a", "links__link__b", "links__states", "links__tunnel_ends"
         ):
             pairs[pair.gateway_a_id].append(pair)
-        for pk, accepted in BgpNeighbour.objects.filter(gateway__in=gateway_ids).values_list(
-            "gateway", "accepted"
-        ):
-            learned[pk] += accepted
+        for pk, prefix in behind_routers(gateway__in=gateway_ids):
+            learned[pk].append(prefix)
         self.branches = {pk: Branch(own, learned[pk]) for pk, own in pairs.items()}
         hubs = GatewayRouting.objects.filter(gateway__in=rows.values("gateway_b"), connects_branches=True)
         self._modes = dict(hubs.values_list("gateway", "direct_tunnels"))
@@ -119,6 +118,7 @@ class _Headquarters:
         self._blocked = of_version(4, [each for each in row.blocked_hosts if not is_mac(each)])
         rules = rules_of(row.zone_policy.rules if row.zone_policy else ())
         self._denials = [each for each in rules if each.action == "deny"]
+        self._groups = groups_of(self._denials)
         self._sites = site_prefixes({name for rule in self._denials for name in rule.names("site")})
 
     def inspections(self, a: Branch, b: Branch) -> Iterator[str]:
@@ -150,8 +150,9 @@ class _Headquarters:
     def _covers(self, end: Endpoint, branch: Branch) -> bool:
         """Whether one side of a denial can match a branch's hosts. A site that is gone stands for all."""
         match end.kind:
-            case "prefix":
-                return _overlap([end.value], branch.prefixes)
+            case kind if kind in BY_ADDRESS:  # a host name may have any address
+                members = end.members(self._groups)
+                return bool(host_names_in(members)) or _overlap(prefixes_in(members), branch.prefixes)
             case "site":
                 return end.value not in self._sites or _overlap(self._sites[end.value], branch.prefixes)
         return end.kind in ("any", "sites")

@@ -24,7 +24,7 @@ from apps.wan.formats.direct_spec import (
     DirectPeer,
 )
 from apps.wan.pairs.portal.models import LinkState, SitePair, VirtualSubnet, prefix_overlaps
-from apps.wan.routing.portal.models import BgpNeighbour
+from apps.wan.routing.portal.models import behind_routers
 from apps.wan.shared.engine.site_prefixes import containing
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import address, write_record
@@ -99,9 +99,8 @@ def _new_rows(reports: Mapping[int, Mapping[str, Any]], known: Iterable[Shortcut
             hubs = SitePair.objects.filter(gateway_a=pk).values("gateway_b")
             subnets = VirtualSubnet.objects.filter(prefix_overlaps(hosts), pair__gateway_b__in=hubs)
             owners = set(subnets.order_by().values_list("pair__gateway_a", flat=True))
-            routers = BgpNeighbour.objects.filter(gateway__pairs_a__gateway_b__in=hubs).exclude(accepted=[])
-            for owner, accepted in routers.values_list("gateway", "accepted"):
-                owners.update(owner for host in hosts if containing(host, accepted))
+            for owner, prefix in behind_routers(gateway__pairs_a__gateway_b__in=hubs):
+                owners.update(owner for host in hosts if containing(host, [prefix]))
             wanted |= {(min(pk, each), max(pk, each)) for each in owners - {pk}}
     wanted -= {(row.a_id, row.b_id) for row in known}
     # An attempt that no former row had, so that a late report of that one does not count.

@@ -10,7 +10,7 @@ from apps.wan.internet.portal.models import WanSettings
 from apps.wan.internet.portal.specs import is_internet_link
 from apps.wan.lan.portal.models import KeptFirewall, LanSettings
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, prefix_overlaps
-from apps.wan.routing.portal.models import BgpNeighbour
+from apps.wan.routing.portal.models import behind_routers
 from apps.wan.routing.portal.specs import RoutingSpecs
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 
@@ -92,11 +92,8 @@ class FirewallSpecs:
         subnets = subnets.exclude(origin=VirtualSubnet.PROXY)
         for hub, branch, prefix in subnets.values_list("pair__gateway_b", "pair__gateway_a", "prefix"):
             self._branches[hub].append((branch, prefix))
-        neighbours = BgpNeighbour.objects.filter(gateway__pairs_a__gateway_b__in=hubs)
-        for hub, branch, accepted in neighbours.values_list(
-            "gateway__pairs_a__gateway_b", "gateway", "accepted"
-        ):
-            self._branches[hub] += ((branch, prefix) for prefix in accepted)
+        for hub in hubs:
+            self._branches[hub] += behind_routers(gateway__pairs_a__gateway_b=hub)
 
     def _other_branches(self, gateway_id: int) -> list[str]:
         """Return the networks of the branches that a branch has no routes to."""

@@ -1,6 +1,7 @@
 """The firewall of a site's gateways, on its tab Security."""
 
 from collections.abc import Iterator
+from functools import cache, partial
 from typing import Final
 
 from django.contrib.auth.models import User
@@ -11,7 +12,8 @@ from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.history.portal.models import LanHost
 from apps.wan.internet.portal.models import wan_settings_of
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels, status_row
-from apps.wan.zones.engine.rules import ZoneRule, rules_of
+from apps.wan.zones.engine.rules import Endpoint, rules_of
+from apps.wan.zones.engine.schedules import schedule_text
 from apps.wan.zones.portal.selectors import age_text, rule_hits
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.inventory.models import Site
@@ -53,9 +55,13 @@ def _rules(own: GatewayPanels) -> SitePanel:
     rules = rules_of(policy.rules if policy else ())
     named = {name for rule in rules for name in rule.names("site")}
     sites = set(Site.objects.filter(name__in=named).values_list("name", flat=True))
-    rows = []
+    rows, remark = [], cache(partial(_remark, own, sites))
     for rule, hits in zip(rules, rule_hits(status), strict=False):
-        ends = rule.source, rule.destination, " ".join(map(str, rule.services)) or "all"
+        services = " ".join(map(str, rule.services)) or "all"
+        ends = rule.source, rule.destination, services, schedule_text(rule.schedule) or "always"
+        hidden = (
+            f"Never matches: rule {hits['hidden_by']} takes all its traffic." if hits["hidden_by"] else ""
+        )
         last = age_text(hits["last_hit_at_s"]) if hits["last_hit_at_s"] else ""
         texts = (
             hits["number"],
@@ -63,40 +69,48 @@ def _rules(own: GatewayPanels) -> SitePanel:
             *ends,
             f"{hits['hit_count']:,}",
             last,
-            _remark(own, rule, sites),
+            remark(rule.action, rule.source)
+            or remark(rule.action, rule.destination)
+            or hidden
+            or rule.comment,
         )
         rows.append([Cell(str(each)) for each in texts])
     edit = ("Edit rules", f"policies/{policy.pk}/") if policy else ("Add rules", "policies/add/")
     doubt = status.unconfirmed.message if status.unconfirmed else status.error
     if not doubt and status.report.networks is None:
         doubt = "The gateway has not confirmed these rules. If this lasts, update its agent."
+    zone, has_schedule = own.gateway.site.time_zone, any(rule.schedule for rule in rules)
+    if has_schedule and not zone:
+        doubt = (
+            "The site has no time zone, so of the rules with a schedule only the denials apply, at all times."
+        )
     return SitePanel(
         f"Zone policy {policy}" if policy else "Zone policy",
-        ("Rule", "Action", "Source", "Destination", "Services", "Hits", "Last hit", "Comment"),
+        ("Rule", "Action", "Source", "Destination", "Services", "Schedule", "Hits", "Last hit", "Comment"),
         rows,
         empty="No rules.",
-        note=PRESETS,
+        note=PRESETS + f" Schedules follow the time in {zone}." * bool(zone and has_schedule),
         warning=doubt if rules else "",
-        actions=own.actions(edit, ("Select a policy", "settings/policy/")),
+        actions=own.actions(edit, ("Select a policy", "settings/policy/"))
+        + [Cell("Address and port groups", "/lists/groups/")] * own.can_edit,
     )
 
 
-def _remark(own: GatewayPanels, rule: ZoneRule, sites: set[str]) -> str:
-    if missing := rule.names("network").difference(row.name for row in own.status.networks):
-        return f"No effect: this site has no network {min(missing)}."
-    if missing := rule.names("site") - sites:
-        effect = "applies to all sites" if rule.action == "deny" else "has no effect"
-        return f"There is no site {min(missing)}, so this rule {effect}."
-    if (named := rule.names("peer")) and (
-        missing := named.difference(each.name for each in own.gateway.ipsec_peers.all())
-    ):
-        return f"No effect: this site has no IPsec peer {min(missing)}."
-    for name in rule.names("person"):
-        if not User.objects.filter(username__iexact=name).exists():
-            return f"No effect until there is a user {name}."
-    if empty := empty_lists(rule.names("list")):
-        return f"No effect: the list {empty[0]} has no entries yet."
-    return rule.comment
+def _remark(own: GatewayPanels, sites: set[str], action: str, end: Endpoint) -> str:
+    """Return what is wrong with one end of a rule."""
+    kind, name = end
+    if kind == "network" and all(row.name != name for row in own.status.networks):
+        return f"No effect: this site has no network {name}."
+    if kind == "site" and name not in sites:
+        effect = "applies to all sites" if action == "deny" else "has no effect"
+        return f"There is no site {name}, so this rule {effect}."
+    if kind == "peer" and not own.gateway.ipsec_peers.filter(name=name).exists():
+        return f"No effect: this site has no IPsec peer {name}."
+    if kind == "person" and not User.objects.filter(username__iexact=name).exists():
+        return f"No effect until there is a user {name}."
+    if kind == "list" and empty_lists([name]):
+        return f"No effect: the list {name} has no entries yet."
+    return ""
 
 
 def _inbound(own: GatewayPanels) -> SitePanel:
@@ -135,7 +149,7 @@ def _forwards(own: GatewayPanels) -> SitePanel:
         status_row(
             own.link(row.name, f"forwards/{row.pk}/"),
             own.status.forward(row),
-            row.get_via_display(),
+            row.only_on or row.get_via_display(),
             f"{row.get_protocol_display()} {row.ports}",
             f"{row.target}:{row.target_port or row.ports}",
             ", ".join(row.sources) or "any",

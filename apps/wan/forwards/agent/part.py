@@ -79,7 +79,7 @@ class ForwardsPart(Part):
         working = [each for each in forwards if each.name not in self._problems]
         around = Surroundings(
             uplinks.networks,
-            nearby,
+            [each.address for each in state.settings.lan.public_addresses],
             [
                 link.tunnel.endpoint
                 for pair in pairs
@@ -90,7 +90,7 @@ class ForwardsPart(Part):
             state.settings.lan.devices(INTERNET_ONLY, ISOLATED),
         )
         if self._table.ensure(forward_table(working, around)) and working:
-            _forget_unanswered(working, nearby)
+            _forget_unanswered(working, around.nearby)
         if gone := self._installed.difference(working):
             translated = (each for each in connections() if each.status & DESTINATION_NAT)
             forget(
@@ -98,18 +98,18 @@ class ForwardsPart(Part):
                     each
                     for each in translated
                     if _is_of(each, gone)
-                    and not _is_of(each, _at_address(each, working, nearby), checks_source=True)
+                    and not _is_of(each, _at_address(each, working, around), checks_source=True)
                 ]
             )
         self._installed = frozenset(working)
 
 
-def _at_address(
-    connection: Connection, forwards: Collection[Forward], public: Collection[str]
-) -> list[Forward]:
+def _at_address(connection: Connection, forwards: Collection[Forward], around: Surroundings) -> list[Forward]:
     """Return the forwards on the address that a connection uses: this gateway's, or its headquarters'."""
-    is_own = bool(containing(connection.original.destination, public))
-    return [each for each in forwards if (each.via == PROVIDERS) == is_own]
+    address = connection.original.destination
+    if containing(address, around.nearby):
+        return [each for each in forwards if each.via == PROVIDERS and around.answers(each, address)]
+    return [each for each in forwards if each.via != PROVIDERS]
 
 
 def _forget_unanswered(forwards: Collection[Forward], public: Collection[str]) -> None:
@@ -131,7 +131,7 @@ def _has_port(forward: Forward, flow: Flow) -> bool:
 
 
 def _problem(forward: Forward, used_ports: Collection[int], has_uplink: bool) -> str:
-    if forward.via != PROVIDERS:
+    if forward.via != PROVIDERS or forward.address:
         return ""
     if not has_uplink:
         return "this gateway has no uplink that carries only Internet traffic"

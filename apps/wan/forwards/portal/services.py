@@ -16,6 +16,7 @@ from apps.wan.remote.portal.models import RemoteAccess
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.services import ports_text
 from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device
+from nfvportal.portal.lists.groups import groups_named
 
 SSH: Final = range(22, 23)
 _BOTH: Final[tuple[Literal["tcp", "udp"], ...]] = ("tcp", "udp")
@@ -27,6 +28,12 @@ class _Use(NamedTuple):
     ports: range
     purpose: str
     forward: PortForward | None = None
+
+    def meets(self, forward: PortForward) -> bool:
+        """Whether it shares an address with a forward."""
+        own = self.forward or PortForward()
+        is_apart = bool(own.uplink and forward.uplink) and own.uplink != forward.uplink
+        return own.public_address == forward.public_address and not is_apart
 
 
 def forwards_check(gateway: Device, changed: PortForward | None = None) -> None:
@@ -65,19 +72,13 @@ def _owners(forward: PortForward) -> list[Device]:
 
 def _ports_check(forward: PortForward, owner: Device) -> None:
     uses = [use for use in _uses(owner) if use.forward != forward]
-    if (
-        len({(use.forward, use.ports) for use in uses if use.forward}) + len(forward.port_ranges)
-        > MAX_FORWARDS // 2
-    ):
+    ranges = forward.port_ranges(groups_named(forward.references))
+    if len({(use.forward, use.ports) for use in uses if use.forward}) + len(ranges) > MAX_FORWARDS // 2:
         raise InvalidInputError(
             "", f"{owner} can have at most {MAX_FORWARDS // 2:,} port forwards on its uplinks"
         )
-    for use, ports in product(uses, forward.port_ranges):
-        if (
-            use.protocol in PROTOCOLS[forward.protocol]
-            and use.ports[0] <= ports[-1]
-            and ports[0] <= use.ports[-1]
-        ):
+    for use, (protocol, ports) in product((each for each in uses if each.meets(forward)), ranges):
+        if use.protocol in PROTOCOLS[protocol] and use.ports[0] <= ports[-1] and ports[0] <= use.ports[-1]:
             taken = f"{use.protocol.upper()} {ports_text(use.ports[0], use.ports[-1])}"
             raise InvalidInputError("ports", f"{owner} needs {taken} for {use.purpose}")
 
@@ -109,6 +110,9 @@ def _uses(owner: Device) -> Iterator[_Use]:
     rows = PortForward.objects.filter(
         Q(gateway=owner, via=PROVIDERS) | Q(gateway__in=branches, via=HEADQUARTERS)
     )
-    for row in rows.select_related("gateway__site"):
+    forwards = list(rows.select_related("gateway__site"))
+    groups = groups_named({each for row in forwards for each in row.references})
+    for row in forwards:
         purpose = f"port forward {row} of {row.gateway.site.name}"
-        yield from (_Use(*each, purpose, row) for each in product(PROTOCOLS[row.protocol], row.port_ranges))
+        for carried, published in row.port_ranges(groups):
+            yield from (_Use(each, published, purpose, row) for each in PROTOCOLS[carried])

@@ -24,6 +24,7 @@ from apps.wan.formats.gateway_spec import SITE, GatewaySettings, parse_gateway_s
 from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec
 from apps.wan.forwards.agent.part import ForwardsPart
+from apps.wan.forwards.agent.public_addresses import PublicAddressesPart
 from apps.wan.gateway.agent.forwarding.part import ForwardingPart
 from apps.wan.history.agent.reporter import Reporter
 from apps.wan.internet.agent.part import InternetPart
@@ -31,6 +32,7 @@ from apps.wan.ipsec.agent.part import IpsecGuardPart, IpsecPart
 from apps.wan.lan.agent.connection_helpers.part import HelpersPart
 from apps.wan.lan.agent.networks.part import DhcpPart, LanRoutesPart, NetworksPart
 from apps.wan.lan.agent.resolver.part import ListsPart, ViewsPart
+from apps.wan.lan.agent.time_server.part import TimePart
 from apps.wan.lan.agent.usage.part import UsagePart
 from apps.wan.pairs.agent.failover_tests.part import FailoverTestsPart
 from apps.wan.pairs.agent.headquarters.part import HeadquartersPart
@@ -40,6 +42,7 @@ from apps.wan.qos.agent.part import DuplicationPart, NamesPart, QueuesPart, Stee
 from apps.wan.remote.agent.part import RemotePart
 from apps.wan.reservations.agent.part import ReservationReportsPart, ReservationsPart
 from apps.wan.routing.agent.part import BgpPart
+from apps.wan.routing.agent.static_routes import StaticRoutesPart
 from apps.wan.shared.agent.part import GatewayState, Part
 from apps.wan.standby.agent.part import ConnectionSyncPart, StandbyPart
 from apps.wan.uplinks.agent.part import UplinksPart
@@ -88,6 +91,7 @@ class Gateway:
             FirewallPart(context, state),
             RemotePart(context, state),
             NetworksPart(context, state),
+            StaticRoutesPart(context, state),
             UplinksPart(context, state),
             IpsecGuardPart(context, state),
             TunnelsPart(context, state),
@@ -95,6 +99,7 @@ class Gateway:
             links,
             reservations,  # before the site routes, which may lead over unencrypted links
             self._routes,
+            PublicAddressesPart(context, state),
             InternetPart(context, state),
             ForwardingPart(context, state),  # after all that protects the site, and withdrawn before it
             DirectPart(context, state),
@@ -104,6 +109,7 @@ class Gateway:
             IpsecPart(context, state),
             BgpPart(context, state),
             DhcpPart(context, state),
+            TimePart(context, state),
             NamesPart(context, state),
             SteeringPart(context, state),
             SpreadingPart(context, state),

@@ -30,6 +30,8 @@ KINDS: Final = {
     "networks": ("wan.networks", "lan"),
     "reservations": ("wan.dhcp_reservations", "lan#dhcp-reservations"),
     "forwards": ("wan.port_forwards", "security"),
+    "routes": ("wan.static_routes", "lan#static-routes"),
+    "addresses": ("wan.public_addresses", "wan#further-public-addresses"),
 }
 # Page -> its tab, and its fields of the LAN settings.
 SETTINGS: Final = {
@@ -38,6 +40,8 @@ SETTINGS: Final = {
     "blocked": ("security", ("blocked_hosts",)),
     "inbound": ("security", ("inbound_exceptions",)),
     "helpers": ("security", ("connection_helpers",)),
+    "exits": ("wan#uplink-by-network", ("exits",)),
+    "time": ("lan#time", ("serves_time",)),
     "usage": ("traffic#top-hosts", ("counts_usage",)),
 }
 
@@ -49,7 +53,7 @@ def _tab(gateway: Device, place: str) -> str:
 
 @role_required(Role.ADMIN)
 def lan_row(request: HttpRequest, name: str, kind: str, pk: int | None = None) -> HttpResponse:
-    """Add, change or delete a network, a DHCP reservation or a port forward."""
+    """Add, change or delete an object of ``KINDS``."""
     if kind not in KINDS:
         raise Http404
     section, tab = KINDS[kind]

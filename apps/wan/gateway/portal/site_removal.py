@@ -11,12 +11,12 @@ from apps.wan.dynamic_dns.portal.models import DynamicDns
 from apps.wan.gateway.portal.specs import described_pairs
 from apps.wan.ipsec.portal.models import IpsecPeer
 from apps.wan.ipsec.portal.services import peer_delete
-from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, PortForward, ZonePolicy
+from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, PortForward, PublicAddress, ZonePolicy
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.services import pairs_delete
 from apps.wan.remote.portal.models import RemoteAccess
 from apps.wan.reservations.portal.models import Reservation
-from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting, StaticRoute
 from apps.wan.routing.portal.services import routing_delete
 from apps.wan.standby.portal.models import Standby
 from apps.wan.uplinks.portal.models import Uplink
@@ -43,7 +43,7 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
         yield Deletion("IPsec peers", peer.name, partial(peer_delete, peer=peer))
     for routing in GatewayRouting.objects.filter(gateway__site=site).select_related("gateway"):
         yield Deletion("Routing settings", routing.gateway.name, partial(routing_delete, row=routing))
-    for model in (LanNetwork, DhcpReservation, PortForward):
+    for model in (LanNetwork, DhcpReservation, PortForward, PublicAddress, StaticRoute):
         for row in model.objects.filter(gateway__site=site):
             yield Deletion(str(capfirst(model._meta.verbose_name_plural)), str(row))
     for uplink in Uplink.objects.filter(gateway__site=site).select_related("gateway", "interface"):

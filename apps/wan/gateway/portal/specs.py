@@ -135,7 +135,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
     diagnoses, held_ms = pending_diagnoses(devices), held_intervals_ms(pairs)
     doubled = {each.gateway_id for each in standbys}
     routing = RoutingSpecs({*pairs_at, *(first.pk for first in firsts)})
-    lans = LanSpecs({first.pk for first in firsts}, routing.networks, doubled)
+    lans = LanSpecs({first.pk for first in firsts}, routing, doubled)
     uplinks = UplinkSpecs({first.pk for first in firsts})
     firewalls = FirewallSpecs({first.pk: pairs_at[first.pk] for first in firsts}, routing, uplinks.settings)
 

@@ -128,6 +128,7 @@ class InternetAccess:
             internal=networks.internal.union(peer_prefixes(settings.ipsec_peers)),
             has_ipsec=bool(settings.ipsec_peers),
             shared=state.shared_uplinks,
+            chosen=settings.lan.exits,
             forwards=[each for each in state.settings.lan.forwards if each.via != PROVIDERS],
             is_headquarters=bool(backhauled),
             has_left_headquarters=not is_backhauled and time.monotonic() < self._late_until_s,
@@ -234,7 +235,8 @@ class InternetAccess:
                     limit = f"needs a kernel with nft_masq, nft_ct, nft_fib and nft_reject on this device ({error})"
                 raise InvalidInputError("internet_access", limit[:400]) from error
             lost, self._marks = self._marks - set(exits.marks), set(exits.marks)
-            if self._state.shared_uplinks and exits.marks:  # the kernel does this only for masquerading
+            is_fixed = self._state.shared_uplinks or (self._branch and self._branch[1].has_fixed_addresses)
+            if is_fixed and exits.marks:  # the kernel does this only for masquerading
                 for mark in lost:
                     await asyncio.to_thread(delete_connections, mark)
 

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from apps.wan.formats.lan_spec import PROTOCOLS, Forward
+from apps.wan.formats.lan_spec import PROTOCOLS, Exit, Forward
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec, QueuedClass
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
 from apps.wan.shared.agent.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS
@@ -69,6 +69,7 @@ class Networks:
         is_headquarters: whether it carries the Internet traffic of branches.
         has_left_headquarters: whether servers may still send through it, for connections that no longer go there.
         has_ipsec: whether packets pass postrouting towards an uplink before they are encrypted.
+        chosen: the hosts that have an uplink or a public address of their own.
     """
 
     uplinks: Mapping[str, int]
@@ -81,6 +82,12 @@ class Networks:
     is_headquarters: bool = False
     has_left_headquarters: bool = False
     has_ipsec: bool = False
+    chosen: Sequence[Exit] = ()
+
+    @property
+    def has_fixed_addresses(self) -> bool:
+        """Whether it translates to addresses for which the kernel does not notice a change of the uplink."""
+        return bool(self.shared) or any(each.address for each in self.chosen)
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +139,7 @@ def branch_rules(
     """Return the tables of a managed gateway. Its QoS ``classes`` avoid the providers of their last-resort links."""
     ipv4 = [
         *_exit_filter(policy, networks, 4, _clamps(exits, 4)),
-        *_break_out(exits if policy.uses(LOCAL) else Exits(), classes),
+        *_break_out(exits if policy.uses(LOCAL) else Exits(), classes, networks),
         *_steering(policy, networks, exits if policy.uses(LOCAL) else Exits()),
         *_return_path(networks),
         *_branch_nat(networks),
@@ -194,7 +201,7 @@ def _use(mark: int) -> str:
     return f"ct mark set {mark:#x} meta mark set {mark:#x} accept"
 
 
-def _break_out(providers: Exits, classes: Sequence[QueuedClass]) -> Iterator[str]:
+def _break_out(providers: Exits, classes: Sequence[QueuedClass], networks: Networks) -> Iterator[str]:
     """Yield the chains that select a new connection's provider."""
     marks, shares = providers.marks, providers.shares
     groups = {mark: [f"0.0.0.{at}" for at, each in enumerate(shares) if each == mark] for mark in marks[1:]}
@@ -218,6 +225,11 @@ def _break_out(providers: Exits, classes: Sequence[QueuedClass]) -> Iterator[str
         "break_out",
         "",
         *(f"ip daddr {listed(own)} {_DNS} {_use(mark)}" for mark, own in providers.own_resolvers.items()),
+        *(
+            f"ip saddr {each.source} {_use(networks.uplinks[each.uplink])}"
+            for each in networks.chosen
+            if networks.uplinks.get(each.uplink) in marks
+        ),
         *(
             f"{match} {detours.get(each.name, 'goto by_host')}"
             for each in sorted(classes if detours else (), key=lambda each: not each.match)
@@ -340,7 +352,7 @@ def _translation(match: str, networks: Networks) -> Iterator[str]:
 
 def _drop_misplaced(match: str, networks: Networks) -> Iterator[str]:
     """Yield rules that end a connection with the address of another uplink or gateway, as masquerading does itself."""
-    if networks.shared:
+    if networks.has_fixed_addresses:
         yield from (
             f'oifname "{name}" ip saddr {address} accept' for name, address in networks.shared.items()
         )
@@ -351,6 +363,11 @@ def _branch_nat(networks: Networks) -> Iterator[str]:
     yield chain(
         "branch_nat",
         SOURCE_NAT,
+        *(
+            f'ip saddr {each.source} oifname "{each.uplink}" meta mark {PROVIDER_MARKS} snat to {each.address}'
+            for each in networks.chosen
+            if each.address
+        ),
         *_translation(f"ct mark {PROVIDER_MARKS} meta mark {PROVIDER_MARKS}", networks),
         *_translation("oifname @uplinks fib saddr type != local", networks),
     )

@@ -144,6 +144,7 @@ def _site_networks(peer: IpsecPeer, prefixes: Iterable[str]) -> Iterator[Owned]:
         yield from ((each, f"interface {interface.name}") for each in interface.addresses)
     for neighbour in gateway.bgp_neighbours.all():
         yield from ((each, f"BGP neighbour {neighbour.address}") for each in neighbour.accepted)
+    yield from ((each.prefix, "a static route") for each in gateway.static_routes.all())
     is_near = Q(pair__gateway_a=gateway) | Q(pair__gateway_b=gateway)
     networks = [str(ip_interface(each).network) for each in prefixes]
     subnets = VirtualSubnet.objects.filter(is_near, prefix_overlaps(networks))

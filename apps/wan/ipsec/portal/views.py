@@ -13,9 +13,11 @@ from apps.wan.ipsec.portal.other_side import values_for_peer
 from apps.wan.ipsec.portal.selectors import TunnelView, tunnel_views
 from apps.wan.lan.portal.models import ZonePolicy
 from apps.wan.lan.portal.selectors import LanStatus
+from apps.wan.lan.portal.specs import groups_of
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_panels import gateways_at
 from apps.wan.zones.engine.rules import ZoneRule, rules_of
+from nfvportal.common.inputs.groups import prefixes_in
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.plugins.overview import State
 from nfvportal.portal.accounts.access import Role, has_role, role_required, within_sites
@@ -103,9 +105,11 @@ def _learned(row: IpsecPeer, tunnel: TunnelView) -> str:
 
 def _rules(row: IpsecPeer, can_edit: bool) -> SitePanel:
     def names_peer(rule: ZoneRule) -> bool:
-        return row.name in rule.names("peer") or any(
-            containing(each, row.prefixes) for each in rule.names("prefix")
+        groups = groups_of([rule])
+        listed = (
+            each for end in (rule.source, rule.destination) for each in prefixes_in(end.members(groups))
         )
+        return row.name in rule.names("peer") or any(containing(each, row.prefixes) for each in listed)
 
     policy = ZonePolicy.objects.filter(users__gateway=row.gateway).first()
     rules = rules_of(policy.rules if policy else ())

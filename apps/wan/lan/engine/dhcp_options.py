@@ -15,6 +15,7 @@ from nfvportal.common.inputs.records import address
 from nfvportal.common.inputs.values import quoted
 
 ROUTER, DNS_SERVER, TFTP_SERVER, BOOT_FILE, DOMAIN_SEARCH, SIP_SERVER, ROUTES = 3, 6, 66, 67, 119, 120, 121
+NTP_SERVER: Final = 42
 OPTION_NAMES: Final = {
     "router": ROUTER, "dns-server": DNS_SERVER, "domain-name": 15, "mtu": 26, "ntp-server": 42,
     "tftp-server": TFTP_SERVER, "bootfile-name": BOOT_FILE, "domain-search": DOMAIN_SEARCH, "sip-server": SIP_SERVER,

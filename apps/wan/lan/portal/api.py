@@ -11,7 +11,14 @@ from rest_framework.response import Response
 from rest_framework.views import APIView
 
 from apps.wan.history.portal.leases import site_lease
-from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
+from apps.wan.lan.portal.models import (
+    DhcpReservation,
+    LanNetwork,
+    LanSettings,
+    PortForward,
+    PublicAddress,
+    ZonePolicy,
+)
 from apps.wan.lan.portal.selectors import LanStatus, Status
 from apps.wan.lan.portal.services import TABLES, lan_delete, lan_save
 from apps.wan.routing.portal.api import GatewayRowViewSet
@@ -49,6 +56,15 @@ class PortForwardSerializer(_GatewayRowSerializer):
     class Meta:
         model = PortForward
         fields = ("id", "gateway", *TABLES[PortForward].fields)
+        validators = ()
+
+
+class PublicAddressSerializer(_GatewayRowSerializer):
+    """A further public address on an uplink, for port forwards, networks or 1:1 NAT."""
+
+    class Meta:
+        model = PublicAddress
+        fields = ("id", "gateway", *TABLES[PublicAddress].fields)
         validators = ()
 
 
@@ -107,6 +123,13 @@ class PortForwardViewSet(_LanViewSet):
     queryset = PortForward.objects.select_related("gateway")
 
 
+class PublicAddressViewSet(_LanViewSet):
+    """Further public addresses."""
+
+    serializer_class = PublicAddressSerializer
+    queryset = PublicAddress.objects.select_related("gateway")
+
+
 class LanSettingsViewSet(_LanViewSet):
     """Zone policy, DNS and usage records of gateways."""
 
@@ -159,6 +182,9 @@ class RuleHitsSerializer(serializers.Serializer[Any]):
     rule = serializers.CharField()
     hit_count = serializers.IntegerField()
     last_hit_at_s = serializers.IntegerField(allow_null=True)
+    hidden_by = serializers.IntegerField(
+        allow_null=True, help_text="The earlier rule that takes all its traffic."
+    )
 
 
 class LanStatusSerializer(serializers.Serializer[Any]):
@@ -167,6 +193,9 @@ class LanStatusSerializer(serializers.Serializer[Any]):
     is_online = serializers.BooleanField(help_text="If false, the rest may be stale.")
     networks = LanRowStateSerializer(many=True)
     port_forwards = LanRowStateSerializer(many=True)
+    static_routes = LanRowStateSerializer(many=True)
+    public_addresses = LanRowStateSerializer(many=True)
+    time_server = LanRowStateSerializer(allow_null=True)
     active_pair = serializers.CharField(
         allow_null=True,
         help_text="The site pair of the headquarters in use; empty if none is reachable. "
@@ -204,6 +233,14 @@ class LanStatusView(APIView):
             "port_forwards": [
                 _state(row.name, status.forward(row)) for row in status.gateway.port_forwards.all()
             ],
+            "static_routes": [
+                _state(row.prefix, status.route(row)) for row in status.gateway.static_routes.all()
+            ],
+            "public_addresses": [
+                _state(row.address, status.public_address(row))
+                for row in status.gateway.public_addresses.all()
+            ],
+            "time_server": _state("time", status.time_server()) if status.settings.serves_time else None,
             "active_pair": status.report.headquarters.get("pair"),
             "is_fallback": status.report.headquarters.get("is_fallback", False),
             "leases": status.leases(),

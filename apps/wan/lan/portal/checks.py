@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from ipaddress import IPv4Address, IPv4Interface, ip_address, ip_network
 from typing import Any
 
-from django.db.models import Q
+from django.db.models import Q, QuerySet
 
 from apps.wan.formats.gateway_spec import parse_unicast
 from apps.wan.formats.lan_spec import (
@@ -23,14 +23,13 @@ from apps.wan.formats.lan_spec import (
 )
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
 from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
+from apps.wan.forwards.portal.checks import exits_clean, forward_groups_check, only_on_clean, target_check
 from apps.wan.internet.engine.policy import MAX_INBOUND, parse_inbound
 from apps.wan.lan.engine import values
 from apps.wan.lan.engine.dhcp_options import check_option
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
-from apps.wan.lan.portal.specs import site_prefixes
 from apps.wan.pairs.portal.models import VirtualSubnet, prefix_overlaps
 from apps.wan.remote.portal.models import PeopleGroup
-from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.standby.portal.shared_addresses import shared_addresses
 from apps.wan.zones.engine.rules import (
     ISOLATED,
@@ -42,9 +41,11 @@ from apps.wan.zones.engine.rules import (
     parse_rule,
     rules_of,
 )
+from apps.wan.zones.portal.groups import policy_groups_check
 from nfvportal.common.checks import choice_of, list_of, text_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.config_text import INTERFACE_MAX_BYTES, interface_of
+from nfvportal.common.inputs.groups import ADDRESSES, REFERENCE, split_port_groups
 from nfvportal.common.inputs.notations import list_items
 from nfvportal.common.inputs.records import address, prefix
 from nfvportal.common.inputs.values import parse_mac, parse_port_ranges, quoted
@@ -140,19 +141,21 @@ def reservation_clean(row: DhcpReservation) -> None:
 def forward_clean(row: PortForward) -> None:
     """Check a port forward, apart from its conflicts with others."""
     row.name, row.target = values.parse_label("name", row.name), address(4)("target", row.target.strip())
-    row.ports = ",".join(parse_port_ranges("ports", row.ports, 8))
-    row.sources = _each("sources", row.sources, prefix(4), MAX_SOURCES)
+    plain, groups = split_port_groups(row.ports)
+    is_group = len(groups) == 1 and not plain.strip()
+    row.ports = groups[0] if is_group else ",".join(parse_port_ranges("ports", row.ports, 8))
+    row.sources = _each("sources", row.sources, _source, MAX_SOURCES)
+    forward_groups_check(row)
+    only_on_clean(row)
     if row.target_port and not row.ports.isdecimal():
         raise InvalidInputError("target_port", "must be empty for a range or list, which keeps its ports")
-    site = row.gateway.site.name
-    unmoved = PortForward.objects.filter(pk=row.pk, target=row.target)  # an inactive one can still be edited
-    if not containing(row.target, known := site_prefixes([site])[site]) and not unmoved.exists():
-        raise InvalidInputError(
-            "target", f"must be in a network of this site ({', '.join(known[:8]) or 'it has none'})"
-        )
-    if any(row.target == each.address.partition("/")[0] for each in row.gateway.lan_networks.all()):
-        raise InvalidInputError("target", "is the gateway itself; open its ports with an inbound exception")
+    target_check("target", row)
     _unique("name", row, _others(row, row.gateway.port_forwards, 256))
+
+
+def _source(field: str, value: object) -> str:
+    text = str(value).lower()
+    return text if text.startswith(ADDRESSES) and REFERENCE.fullmatch(text) else prefix(4)(field, value)
 
 
 def settings_clean(row: LanSettings) -> None:
@@ -168,6 +171,10 @@ def settings_clean(row: LanSettings) -> None:
     row.connection_helpers = _each("connection_helpers", row.connection_helpers, _helper, 2 * len(HELPERS))
     row.blocked_hosts = _each("blocked_hosts", row.blocked_hosts, parse_host, MAX_BLOCKED)
     row.inbound_exceptions = _each("inbound_exceptions", row.inbound_exceptions, _exception, MAX_INBOUND)
+    row.exits = _each("exits", row.exits, lambda _, each: str(each), MAX_NETWORKS)
+    exits_clean(row)
+    if row.zone_policy and any(each.schedule for each in rules_of(row.zone_policy.rules)):
+        _time_zones_check("zone_policy", Site.objects.filter(pk=row.gateway.site_id))
     own = {each.partition("/")[0] for each in shared_addresses(row.gateway)}
     forwarded = [each.partition("=")[2] for each in row.forwarded_domains]
     for field, servers in (("name_servers", row.name_servers), ("forwarded_domains", forwarded)):
@@ -188,7 +195,7 @@ def _helper(field: str, value: object) -> str:
 def policy_clean(row: ZonePolicy) -> None:
     """Check a zone policy. A rule may name a network that only some of its sites have."""
     lines, rules = [], list[ZoneRule]()
-    for text in list_of("rules", row.rules, 0, MAX_RULES, "rules"):
+    for text in list_of("rules", row.rules, 0, 2 * MAX_RULES, "rules and comments"):
         if _is_blank(text):
             continue
         if is_comment(text):
@@ -199,6 +206,10 @@ def policy_clean(row: ZonePolicy) -> None:
         except InvalidInputError as error:
             raise InvalidInputError("rules", f"rule {len(rules) + 1}: {error.limit}") from error
         lines.append(str(rules[-1]))
+    list_of("rules", rules, 0, MAX_RULES, "rules")
+    policy_groups_check(rules)
+    if row.pk and any(each.schedule for each in rules):
+        _time_zones_check("rules", Site.objects.filter(devices__lan_settings__zone_policy=row))
     named = {name for rule in rules for name in rule.names("site")}
     stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
     named -= {name for rule in rules_of(stored) for name in rule.names("site")}
@@ -216,6 +227,13 @@ def policy_clean(row: ZonePolicy) -> None:
     list_of("rules", sorted(lists), 0, MAX_LISTS, "different block lists")
     lists_check("rules", lists, Kind.ADDRESSES)
     row.rules = lines
+
+
+def _time_zones_check(field: str, sites: QuerySet[Site]) -> None:
+    if site := sites.filter(time_zone="").first():
+        raise InvalidInputError(
+            field, f"a schedule needs the time zone of site {site}; edit the site to set it"
+        )
 
 
 def _is_blank(line: object) -> bool:

@@ -25,6 +25,7 @@ from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
 
 ENDED = "apps.wan.shared.portal.effects:ended_connections"
+MAX_RULE_ROWS = 200
 
 
 class _LanSection(GatewaySection):
@@ -130,8 +131,19 @@ class PortForwards(_LanSection):
     serializer = lan.PortForwardSerializer
     tab = "security/"
     bulk_path = "gateway__site"
-    individual = ("target",)
+    individual = ("target", "only_on")
     address_fields = ("target", "sources")
+    effects = ENDED
+
+
+class PublicAddresses(_LanSection):
+    """Further public addresses of uplinks, and 1:1 NAT."""
+
+    serializer = lan.PublicAddressSerializer
+    key = ("gateway", "address")
+    manual = "wan/addresses.md#further-public-addresses"
+    tab = "wan/#further-public-addresses"
+    address_fields, has_local_addresses = ("host",), True
     effects = ENDED
 
 
@@ -143,13 +155,16 @@ class ZonePolicies(_LanSection):
     key_lookup = ""
     site_paths = ("users__gateway__site",)
     by_site = ""
+    manual = "wan/rules.md"
     address_fields = ("rules",)
     effects = ENDED
+    effect_sections = ("rule_groups",)
     form = "apps.wan.lan.portal.forms:PolicyForm"
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
-        """Return rows for the rules."""
-        return {"rules": rows.zone_rules()}
+        """Return rows for the rules, or lines if they are many."""
+        is_long = len(data.get("rules") or ()) > MAX_RULE_ROWS
+        return {"rules": widgets.LinesField(required=False) if is_long else rows.zone_rules()}
 
     def page_of(self, row: Any) -> str:
         """Return no site, because a policy is shared."""
@@ -189,6 +204,8 @@ class Settings(_LanSection):
             "A helper lets hosts open ports: enable only those that you need.",
         ),
         Step("Usage", ["counts_usage"]),
+        Step("Uplink by network", ["exits"]),
+        Step("Time", ["serves_time"]),
     )
     effects = ENDED
     effect_fields = ("zone_policy", "blocked_hosts")
@@ -211,10 +228,22 @@ class Settings(_LanSection):
         )
         return {
             "forwarded_domains": domains,
+            "exits": widgets.RowsField(
+                widgets.Input("Network", example="guests"),
+                widgets.Input("Uplink or public address", example="wan2"),
+            ),
             "blocked_hosts": widgets.ListField(required=False),
             "inbound_exceptions": widgets.ListField(required=False),
             "connection_helpers": widgets.ChoicesField({name: name.upper() for name in HELPERS}),
         }
+
+    def follow_rename(self, section: str, old: Data, name: str) -> Iterator[Edit]:
+        """Keep the uplink of a network that is renamed."""
+        for row in self.rows().filter(gateway__name=old["gateway"]) if section == "wan.networks" else ():
+            pairs = (each.partition("=")[::2] for each in row.exits)
+            exits = [f"{name.lower() if own == old['name'] else own}={way}" for own, way in pairs]
+            if exits != row.exits:
+                yield Edit(self.name, row.pk, {"exits": exits}, {"exits": row.exits})
 
     def implicit(self, site_ids: Collection[int]) -> Iterator[tuple[int, Data]]:
         """A gateway without settings records usage only if it has networks."""

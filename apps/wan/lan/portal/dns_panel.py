@@ -8,7 +8,7 @@ from django.http import HttpRequest
 from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.engine.name_access import Access, name_access
-from apps.wan.lan.portal.specs import site_prefixes
+from apps.wan.lan.portal.specs import groups_of, site_prefixes
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels
 from apps.wan.zones.engine.rules import rules_of
 from nfvportal.plugins import Cell, SitePanel
@@ -39,9 +39,9 @@ def _panel(own: GatewayPanels) -> SitePanel:
     filters = name_filters({own.gateway.pk: {row.name: row.prefixes for row in status.networks}}).get(
         own.gateway.pk, ()
     )
-    rows = []
+    names, rows = LanSpec(sites=sites, groups=groups_of(rules)), []
     for row in status.networks if has_resolver else ():
-        access = name_access(row.name, row.zone, row.prefixes, rules, LanSpec(sites=sites).prefixes_of)
+        access = name_access(row.name, row.zone, row.prefixes, rules, names)
         others = "; ".join(f"{prefix}: {WORDS[each]}" for prefix, each in access.items() if prefix)
         if row.interface == REMOTE_INTERFACE:
             access[""] |= Access.PUBLIC

@@ -101,10 +101,24 @@ class GatewayPolicyForm(PolicyForm):
         super().__init__(*args)
         self._status = LanStatus(gateway)
         self.fields["name"].initial = gateway.site.name.replace(".", "-")
+        if not gateway.site.time_zone:
+            time_zone = forms.CharField(
+                label="Time zone of the site",
+                required=False,
+                help_text="It is stored once a rule has a schedule.",
+                widget=forms.TextInput({"data-local-zone": ""}),
+            )
+            self.add_step("Schedules", time_zone=time_zone)
 
     def edits(self) -> list[Edit]:
         """Also select a new policy, unless another user has selected one meanwhile."""
-        return super().edits() + ([] if self.row else [self._selection(None, self.cleaned_data["name"])])
+        edits = super().edits() + ([] if self.row else [self._selection(None, self.cleaned_data["name"])])
+        has_schedule = any(
+            " during " in line.partition("#")[0].lower() for line in self.cleaned_data["rules"]
+        )
+        if has_schedule and (time_zone := self.cleaned_data.get("time_zone")):
+            edits.insert(0, Edit("sites", self._status.gateway.site_id, {"time_zone": time_zone}))
+        return edits
 
     def deletion(self) -> list[Edit]:
         """Also deselect it."""

@@ -6,6 +6,7 @@ from django.db import models
 from apps.wan.formats.lan_spec import HEADQUARTERS, LEASE_MINUTES, MAX_VLAN, PROVIDERS, device_name
 from apps.wan.lan.engine.values import network_of
 from apps.wan.zones.engine.rules import TRUSTED, ZONES
+from nfvportal.common.inputs.groups import REFERENCE, Groups
 from nfvportal.portal.inventory.models import Device, Interface
 
 
@@ -111,11 +112,18 @@ class PortForward(models.Model):
         choices=[(PROVIDERS, "this site's providers"), (HEADQUARTERS, "the headquarters")],
         help_text="The headquarters' address also works behind carrier NAT, and survives a provider failure.",
     )
+    only_on = models.CharField(
+        max_length=15,
+        blank=True,
+        default="",
+        help_text="One uplink such as wan1, or one of the site's further public addresses. Empty: the own address "
+        "of each uplink.",
+    )
     protocol = models.CharField(
         max_length=4, default="tcp", choices=[("tcp", "TCP"), ("udp", "UDP"), ("both", "TCP and UDP")]
     )
     ports = models.CharField(
-        "public ports", max_length=120, help_text="Ports and ranges, e.g. 80, 443, 5000-5010."
+        "public ports", max_length=120, help_text="Ports and ranges, e.g. 80, 443, 5000-5010, or ports:NAME."
     )
     target = models.CharField(
         "target address", max_length=15, help_text="The host's IPv4 address at this site."
@@ -130,7 +138,7 @@ class PortForward(models.Model):
         "allowed sources",
         default=list,
         blank=True,
-        help_text="Addresses or prefixes. Empty: the whole Internet.",
+        help_text="Addresses, prefixes or addresses:NAME. Empty: the whole Internet.",
     )
 
     class Meta:
@@ -141,10 +149,69 @@ class PortForward(models.Model):
         return self.name
 
     @property
-    def port_ranges(self) -> list[range]:
-        """Its public ports."""
-        ranges = (each.split("-") for each in self.ports.split(","))
-        return [range(int(ends[0]), int(ends[-1]) + 1) for ends in ranges]
+    def references(self) -> set[str]:
+        """Its groups of addresses and ports."""
+        return {each for each in (self.ports, *self.sources) if REFERENCE.fullmatch(each)}
+
+    @property
+    def public_address(self) -> str:
+        """The further address that it is on; empty if it is on those of uplinks."""
+        return self.only_on if is_ipv4(self.only_on) else ""
+
+    @property
+    def uplink(self) -> str:
+        """The only uplink on whose own address it is; may be empty."""
+        return "" if self.public_address else self.only_on
+
+    def port_ranges(self, groups: Groups) -> list[tuple[str, range]]:
+        """Return its public ports, each with a key of ``PROTOCOLS``."""
+        if REFERENCE.fullmatch(self.ports):
+            return [_port_range(*each.split(":")) for each in groups.get(self.ports, ())]
+        return [_port_range(self.protocol, each) for each in self.ports.split(",")]
+
+
+def _port_range(protocol: str, ports: str = "1-65535") -> tuple[str, range]:
+    ends = ports.split("-")
+    return protocol, range(int(ends[0]), int(ends[-1]) + 1)
+
+
+def is_ipv4(text: str) -> bool:
+    """Whether a field that takes an uplink or an address has an address."""
+    return text.count(".") == 3 and text.replace(".", "").isdigit()
+
+
+class PublicAddress(models.Model):
+    """A further IPv4 address that a provider delivers on an uplink."""
+
+    gateway = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="public_addresses")
+    address = models.CharField(max_length=15, help_text="E.g. 203.0.113.10.")
+    uplink = models.CharField(max_length=15, help_text="The port of its provider, e.g. wan1.")
+    host = models.CharField(
+        "1:1 NAT to host",
+        max_length=15,
+        blank=True,
+        default="",
+        help_text="Optional. This host of the site then reaches the Internet from the address.",
+    )
+    open_ports = models.CharField(
+        max_length=200,
+        blank=True,
+        default="",
+        help_text="Those of the host that the Internet reaches, e.g. tcp:25,587, or tcp udp for all. Empty: none.",
+    )
+
+    class Meta:
+        verbose_name_plural = "public addresses"
+        ordering = ("pk",)
+        constraints = [models.UniqueConstraint(fields=["gateway", "address"], name="public_address_once")]
+
+    def __str__(self) -> str:
+        return self.address
+
+    @property
+    def port_ranges(self) -> list[tuple[str, range]]:
+        """Its open ports, each with its protocol."""
+        return [_port_range(*each.split(":")) for each in self.open_ports.split()]
 
 
 class ZonePolicy(models.Model):
@@ -154,9 +221,9 @@ class ZonePolicy(models.Model):
     rules = models.JSONField(
         default=list,
         blank=True,
-        help_text="The first that matches decides: allow|deny SOURCE to DESTINATION [SERVICES], e.g. allow site:hq to "
-        "network:cameras tcp:554. Ends are any, internet, sites, gateway, zone:NAME, network:NAME, site:NAME "
-        "or a prefix.",
+        help_text="The first that matches decides: allow|deny SOURCE to DESTINATION [SERVICES] [during TIMES], e.g. "
+        "allow site:hq to network:cameras tcp:554. Ends are any, internet, sites, gateway, zone:NAME, network:NAME, "
+        "site:NAME, addresses:NAME, host:NAME, a range or a prefix.",
     )
 
     class Meta:
@@ -216,6 +283,19 @@ class LanSettings(models.Model):
         help_text="Accepted from providers: source prefixes that may reach the gateway and its site, and ports of "
         "the gateway, e.g. 198.51.100.0/24 or tcp:2222.",
     )
+    exits = models.JSONField(
+        "uplink by network",
+        default=list,
+        db_default=[],
+        blank=True,
+        help_text="Networks that break out by one uplink or public address while its line works, e.g. guests=wan2.",
+    )
+    serves_time = models.BooleanField(
+        "serve time",
+        default=False,
+        db_default=False,
+        help_text="The gateway answers NTP in its networks, and DHCP announces that. It needs the package chrony.",
+    )
 
     class Meta:
         verbose_name = verbose_name_plural = "LAN settings"
@@ -254,6 +334,8 @@ class LanReport(models.Model):
     event_number = models.BigIntegerField(default=0)
     networks = models.JSONField(null=True, blank=True)
     forwards = models.JSONField(default=dict)
+    # ``routes``, ``public_addresses`` and ``time`` -> the problem of each, by name.
+    services = models.JSONField(default=dict, db_default={})
     headquarters = models.JSONField(default=dict)
     leases = models.JSONField(default=list)
     leases_at = models.DateTimeField(null=True, blank=True)

@@ -13,7 +13,7 @@ from django.db import transaction
 from django.utils import timezone
 
 from apps.wan.formats.batches import BatchKind
-from apps.wan.formats.lan_spec import MAX_FORWARDS, MAX_HOSTS, MAX_NETWORKS, MAX_TALKERS, Host
+from apps.wan.formats.lan_spec import MAX_FORWARDS, MAX_HOSTS, MAX_NETWORKS, MAX_ROUTES, MAX_TALKERS, Host
 from apps.wan.history.portal.models import LanHost
 from apps.wan.history.portal.samples import LATE_AT_MOST, is_storable
 from apps.wan.lan.portal.host_records import Sighting, counting_gateways, hosts_store, hosts_touch
@@ -48,6 +48,8 @@ def _is_list(value: object) -> bool:
 
 NETWORK: Final = Batch("network", {"name": text(NAME), "has_carrier": _is_flag, "problem": _PROBLEM}, {})
 FORWARD: Final = Batch("forward", {"name": text(re.compile(r"[\w.@-]{1,130}")), "problem": _PROBLEM}, {})
+SERVICE: Final = Batch("service", {"name": text(re.compile(r"[\w.:/]{1,43}")), "problem": _PROBLEM}, {})
+SERVICES: Final = ("routes", "public_addresses", "time")
 HEADQUARTERS: Final = Batch(
     "headquarters", {"pair": text(re.compile(f"|{NAME.pattern}")), "is_fallback": _is_flag}, {}
 )
@@ -67,9 +69,9 @@ def lan_states_record(events: Sequence[Event]) -> None:
         for event in events
         if not isinstance(twin := event.data.get("twin"), dict) or twin.get("is_active")
     }
-    fields = ["event_number", "networks", "forwards", "headquarters"]
+    fields = ["event_number", "networks", "forwards", "services", "headquarters"]
     stored = LanReport.objects.filter(gateway__in=newest).values_list("pk", flat=True)
-    with_lan = {pk for pk, event in newest.items() if any(map(event.data.get, fields))}
+    with_lan = {pk for pk, event in newest.items() if any(map(event.data.get, (*fields, *SERVICES)))}
     reports = rows_lock(LanReport.objects.only(*fields), with_lan.union(stored))
     for gateway_id, report in reports.items():
         event = newest[gateway_id]
@@ -80,6 +82,9 @@ def lan_states_record(events: Sequence[Event]) -> None:
                 _by_name(NETWORK, data["networks"], MAX_NETWORKS) if "networks" in data else None
             )
             report.forwards = _by_name(FORWARD, data.get("forwards"), MAX_FORWARDS)
+            report.services = {
+                name: _by_name(SERVICE, data[name], MAX_ROUTES) for name in SERVICES if name in data
+            }
             is_valid = isinstance(headquarters, dict) and keeps_limits(HEADQUARTERS, headquarters)
             report.headquarters = {
                 name: data["headquarters"][name] for name in HEADQUARTERS.required if is_valid

@@ -13,10 +13,18 @@ from django.utils.text import capfirst
 from apps.wan.formats.lan_spec import HEADQUARTERS
 from apps.wan.internet.engine.policy import LOCAL
 from apps.wan.internet.portal.specs import pair_access
-from apps.wan.lan.portal.models import LanNetwork, LanReport, LanSettings, PortForward, UsageHour
+from apps.wan.lan.portal.models import (
+    LanNetwork,
+    LanReport,
+    LanSettings,
+    PortForward,
+    PublicAddress,
+    UsageHour,
+)
 from apps.wan.lan.portal.specs import counts_usage
 from apps.wan.pairs.portal.mapping import at_work
 from apps.wan.pairs.portal.models import CARRIES_INTERNET
+from apps.wan.routing.portal.models import StaticRoute
 from nfvportal.common.wire import ROLLED_BACK
 from nfvportal.plugins import State
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
@@ -94,6 +102,8 @@ class LanStatus:
         listed = ((self._desired.spec if self._desired else None) or {}).get("lan", {}).get("forwards", ())
         if not self.unconfirmed and all(each["name"] != row.name for each in listed):
             return Status("idle", "inactive", "The target is in no network of this site.")
+        if row.uplink and not self.gateway.uplinks.filter(interface__name=row.uplink).exists():
+            return Status("idle", "inactive", f"This site has no uplink {row.uplink}.")
         found = [self._status(self.report.forwards.get(row.name), "installed")]
         pairs = self.gateway.pairs_a.filter(CARRIES_INTERNET).select_related("settings")
         for pair in pairs if row.via == HEADQUARTERS else ():
@@ -107,6 +117,26 @@ class LanStatus:
                 status._replace(message=f"At {hub.gateway}: {status.message}") if status.message else status
             )
         return next((each for each in found if each.state != "up"), found[0])
+
+    def route(self, row: StaticRoute) -> Status:
+        """Return the state of a static route. Whether its router answers is not checked."""
+        status = self._status(self.report.services.get("routes", {}).get(row.prefix), "installed")
+        if status.state == "up" and row.rejected:
+            return Status("degraded", "not offered", f"{capfirst(row.rejected[row.prefix])}.")
+        return status
+
+    def public_address(self, row: PublicAddress) -> Status:
+        """Return the state of a further address. Whether the provider delivers it is not checked."""
+        status = self._status(self.report.services.get("public_addresses", {}).get(row.address), "installed")
+        if status.state == "up" and row.open_ports and row.address not in self.report.forwards:
+            return Status("idle", "inactive", "The host is in no network of this site.")
+        return status
+
+    def time_server(self) -> Status:
+        """Return whether the gateway serves time, if it shall."""
+        if not self.networks:
+            return Status("idle", "inactive", "It starts with the first network.")
+        return self._status(self.report.services.get("time", {}).get("time"), "synchronised")
 
     @cached_property
     def _hubs(self) -> dict[int, "LanStatus"]:

@@ -7,6 +7,7 @@ from django.db import models, transaction
 
 from apps.wan.formats.lan_spec import HEADQUARTERS
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
+from apps.wan.forwards.portal.checks import public_address_clean, unused_check
 from apps.wan.forwards.portal.services import forwards_check
 from apps.wan.lan.portal import checks as lan_checks
 from apps.wan.lan.portal.host_records import host_records_delete
@@ -15,6 +16,7 @@ from apps.wan.lan.portal.models import (
     LanNetwork,
     LanSettings,
     PortForward,
+    PublicAddress,
     ZonePolicy,
 )
 from apps.wan.pairs.portal.services import pair_save
@@ -30,7 +32,7 @@ from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 from nfvportal.portal.inventory.site_networks import denials_checked
 
-LanRow = LanNetwork | DhcpReservation | PortForward | LanSettings | ZonePolicy
+LanRow = LanNetwork | DhcpReservation | PortForward | PublicAddress | LanSettings | ZonePolicy
 _DENYING: Final = ("blocked_hosts", "zone_policy")
 
 
@@ -62,9 +64,10 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
     DhcpReservation: Table("dhcp_reservation", ("mac", "address", "name"), lan_checks.reservation_clean),
     PortForward: Table(
         "port_forward",
-        ("name", "via", "protocol", "ports", "target", "target_port", "sources"),
+        ("name", "via", "only_on", "protocol", "ports", "target", "target_port", "sources"),
         lan_checks.forward_clean,
     ),
+    PublicAddress: Table("public_address", ("address", "uplink", "host", "open_ports"), public_address_clean),
     LanSettings: Table(
         "lan_settings",
         (
@@ -77,6 +80,8 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
             "connection_helpers",
             "blocked_hosts",
             "inbound_exceptions",
+            "exits",
+            "serves_time",
         ),
         lan_checks.settings_clean,
     ),
@@ -122,7 +127,7 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
     """Delete a row. Reservations and forwards of a deleted network stay, and are inactive.
 
     Raises:
-        InvalidInputError: it is a policy in use, or the only network of a branch.
+        InvalidInputError: it is a policy or an address in use, or the only network of a branch.
     """
     with transaction.atomic():
         if isinstance(row, LanNetwork):
@@ -136,6 +141,8 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
             users := list(row.users.values_list("gateway__name", flat=True)[:5])
         ):
             raise InvalidInputError("", f"zone policy {row} is in use at {', '.join(users)}")
+        if isinstance(row, PublicAddress):
+            unused_check(row)
         before = _audited(row)
         type(row).objects.filter(pk=row.pk).delete()
         _publish(row, before, None, actor)

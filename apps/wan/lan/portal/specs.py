@@ -1,7 +1,7 @@
 """The part of a gateway's spec that configures its own site."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from itertools import chain, filterfalse
 
@@ -16,16 +16,28 @@ from apps.wan.formats.lan_spec import (
     Host,
     LanSpec,
     Network,
+    StaticRoute,
 )
+from apps.wan.formats.lan_spec import PublicAddress as PublicAddressSpec
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.forwards.portal.specs import exits_of, forwards_of, open_ports_of
 from apps.wan.lan.engine.values import headquarters_prefix, is_proxy_subnet, parse_range
-from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanReport, LanSettings, PortForward
+from apps.wan.lan.portal.models import (
+    DhcpReservation,
+    LanNetwork,
+    LanReport,
+    LanSettings,
+    PortForward,
+    PublicAddress,
+)
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet
-from apps.wan.routing.portal.models import BgpNeighbour
+from apps.wan.routing.portal.models import behind_routers
+from apps.wan.routing.portal.specs import RoutingSpecs
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route, without
-from apps.wan.zones.engine.rules import rules_of
+from apps.wan.zones.engine.rules import ZoneRule, rules_of
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.inventory.site_networks import name_filters
+from nfvportal.portal.lists.groups import groups_named
 from nfvportal.portal.lists.selectors import current_digests
 
 
@@ -47,7 +59,6 @@ def site_prefixes(names: Collection[str]) -> dict[str, tuple[str, ...]]:
     for name, prefix in subnets.values_list("pair__gateway_a__site__name", "prefix"):
         found[name].add(prefix)
     remote = SitePair.objects.order_by().filter(gateway_b__site__name__in=names).distinct()
-    learned = BgpNeighbour.objects.filter(gateway__site__name__in=names)
     branches = _branch_prefixes(names)
     listed = {
         (name, prefix)
@@ -56,8 +67,8 @@ def site_prefixes(names: Collection[str]) -> dict[str, tuple[str, ...]]:
     }
     for name, prefix in listed:
         found[name].update(without(prefix, branches[name]))
-    for name, prefixes in learned.values_list("gateway__site__name", "accepted"):
-        found[name].update(prefix for prefix in prefixes if not is_default_route(prefix))
+    for name, prefix in behind_routers("gateway__site__name", gateway__site__name__in=names):
+        found[name].add(prefix)
     for row in LanNetwork.objects.filter(gateway__site__name__in=names).select_related("gateway__site"):
         found[row.gateway.site.name].update(row.prefixes)
     return {name: tuple(sorted(prefixes)) for name, prefixes in found.items()}
@@ -67,29 +78,37 @@ def _branch_prefixes(names: Collection[str]) -> defaultdict[str, list[str]]:
     """Return the virtual subnets and learned prefixes of the branches of each of some sites."""
     found: defaultdict[str, list[str]] = defaultdict(list)
     pairs = SitePair.objects.order_by().filter(gateway_b__site__name__in=names)
-    for name, prefix, learned in pairs.values_list(
-        "gateway_b__site__name", "subnets__prefix", "gateway_a__bgp_neighbours__accepted"
-    ):
-        found[name] += filter(None, (prefix, *(learned or ())))
+    subnets = pairs.filter(subnets__isnull=False).values_list("gateway_b__site__name", "subnets__prefix")
+    headquarters = "gateway__pairs_a__gateway_b__site__name"
+    for name, prefix in (*subnets, *behind_routers(headquarters, **{f"{headquarters}__in": names})):
+        found[name].append(prefix)
     return found
+
+
+def groups_of(rules: Iterable[ZoneRule]) -> dict[str, tuple[str, ...]]:
+    """Return the members of the groups that some rules name."""
+    return groups_named({each for rule in rules for each in rule.references})
 
 
 class LanSpecs:
     """The LAN settings of some gateways, read in a constant number of queries.
 
     Args:
-        networks: of those gateways at least.
+        routing: of those gateways at least.
         standing_by: those whose site has a standby gateway.
     """
 
     def __init__(
         self,
         gateway_ids: Collection[int],
-        networks: Mapping[int, Sequence[LanNetwork]],
+        routing: RoutingSpecs,
         standing_by: Collection[int],
     ) -> None:
-        self._networks = networks
-        rows = LanSettings.objects.filter(gateway__in=gateway_ids).select_related("zone_policy")
+        self._networks = networks = routing.networks
+        self._routes = routing.static_routes
+        rows = LanSettings.objects.filter(gateway__in=gateway_ids).select_related(
+            "zone_policy", "gateway__site"
+        )
         self._settings = {row.gateway_id: row for row in rows}
         policies = {row.zone_policy for row in self._settings.values() if row.zone_policy}
         self._rules = {each.pk: rules_of(each.rules) for each in policies}
@@ -113,6 +132,16 @@ class LanSpecs:
             Q(gateway__in=gateway_ids) | Q(via=HEADQUARTERS, gateway__in=branches)
         ):
             self._forwards[forward.gateway_id].append(forward)
+        self._public: defaultdict[int, list[PublicAddress]] = defaultdict(list)
+        for address in PublicAddress.objects.filter(gateway__in=gateway_ids):
+            self._public[address.gateway_id].append(address)
+        references = [each.references for each in chain(*self._rules.values())]
+        references += (each.references for each in chain(*self._forwards.values()))
+        self._groups = groups_named(set().union(*references))
+
+    def records_hosts(self, gateway_id: int) -> bool:
+        """Whether records of a site's hosts may leave its gateway: unless its usage was turned off."""
+        return gateway_id not in self._settings or self._settings[gateway_id].counts_usage
 
     def spec(
         self, gateway_id: int, pairs: Iterable[tuple[SitePair, PairSpec]], *, is_standby: bool
@@ -120,6 +149,8 @@ class LanSpecs:
         """Return a gateway's spec. It omits reservations and forwards whose address is in no network of the site."""
         networks, row = self._networks.get(gateway_id, ()), self._settings.get(gateway_id)
         own = [each for network in networks for each in network.prefixes]
+        routes, public = self._routes[gateway_id], self._public[gateway_id]
+        own += (each.prefix for each in routes)
         served = [network.prefixes[0] for network in networks if network.has_dhcp]
         reserved = tuple(each for each in self._reservations[gateway_id] if containing(each.address, served))
         relayed: dict[int, list[Forward]] = {}
@@ -139,11 +170,16 @@ class LanSpecs:
                 ):
                     relayed[each.pk] = [
                         replace(one, name=f"{each.name}@{pair.name}", via=PROVIDERS)
-                        for one in _forwards(each)
+                        for one in forwards_of(each, self._groups)
                     ]
-        forwards = [each for each in self._forwards.get(gateway_id, ()) if containing(each.target, own)]
+        rows = [each for each in self._forwards.get(gateway_id, ()) if containing(each.target, own)]
+        forwards = [one for each in rows for one in forwards_of(each, self._groups)]
+        forwards += (
+            one for each in public if each.host and containing(each.host, own) for one in open_ports_of(each)
+        )
         rules = self._rules[row.zone_policy_id] if row and row.zone_policy_id else ()
         named = {name for each in rules for name in each.names("site")}
+        references = {each for rule in rules for each in rule.references}
         leases = self._leases.get(gateway_id, ()) if is_standby else ()
         filters = tuple(self._filters.get(gateway_id, ())) if row is None or row.has_resolver else ()
         lists = {name for each in rules for name in each.names("list")}.union(
@@ -158,7 +194,7 @@ class LanSpecs:
             else Dns(),
             rules=rules,
             sites={name: prefixes for name, prefixes in self._sites.items() if name in named} or None,
-            forwards=tuple(chain(*map(_forwards, forwards), *relayed.values())),
+            forwards=tuple(chain(forwards, *relayed.values())),
             proxy_addresses=tuple(
                 sorted({each[:-3] for each in own if is_proxy_subnet(each) and ":" not in each})
             ),
@@ -167,6 +203,12 @@ class LanSpecs:
             blocked_hosts=tuple(row.blocked_hosts) if row else (),
             filters=filters,
             lists={name: self._digests[name] for name in sorted(lists & self._digests.keys())} or None,
+            groups={name: self._groups.get(name, ()) for name in sorted(references)} or None,
+            time_zone=row.gateway.site.time_zone if row and any(each.schedule for each in rules) else "",
+            routes=tuple(StaticRoute(each.prefix, each.via) for each in routes),
+            public_addresses=tuple(PublicAddressSpec(each.uplink, each.address) for each in public),
+            exits=tuple(exits_of(public, row.exits if row else (), networks)),
+            serves_time=bool(row and row.serves_time),
         )
 
 
@@ -174,8 +216,3 @@ def _network(row: LanNetwork) -> Network:
     first, last = parse_range("dhcp_range", row.dhcp_range, row.address)
     dhcp = Dhcp(first, last, row.lease_minutes, tuple(row.dhcp_options)) if row.has_dhcp else None
     return Network(row.name, row.interface, row.address, row.zone, row.vlan or 0, row.address6, dhcp)
-
-
-def _forwards(row: PortForward) -> list[Forward]:
-    target = row.target, row.target_port or 0, tuple(row.sources), row.via
-    return [Forward(row.name, row.protocol, ports[0], ports[-1], *target) for ports in row.port_ranges]

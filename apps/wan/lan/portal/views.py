@@ -23,7 +23,7 @@ CHAIN_NOTE: Final = "A service chain at this site inspects the networks that its
 
 def networks(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
     """Yield the networks and their services."""
-    return gateway_panels(request, site, _networks, _leases, _reserved, _dns, _hosts)
+    return gateway_panels(request, site, _networks, _routes, _leases, _reserved, _dns, _time, _hosts)
 
 
 def _networks(own: GatewayPanels) -> SitePanel:
@@ -41,6 +41,36 @@ def _networks(own: GatewayPanels) -> SitePanel:
         empty="No networks. The gateway's own system configures its LAN.",
         warning=status.error and f"{own.gateway} reports: {status.error}",
         actions=own.actions(("Add network", "networks/add/")),
+    )
+
+
+def _routes(own: GatewayPanels) -> SitePanel:
+    rows = [
+        status_row(
+            own.link(row.prefix, f"routes/{row.pk}/"),
+            own.status.route(row),
+            row.via,
+            "yes" if row.is_offered else "no",
+        )
+        for row in own.gateway.static_routes.all()
+    ]
+    return SitePanel(
+        "Static routes",
+        ("Network", "State", "Router", "Offered to other sites", "Details"),
+        rows,
+        "None. A network behind a router of the LAN needs one.",
+        actions=own.actions(("Add static route", "routes/add/")),
+    )
+
+
+def _time(own: GatewayPanels) -> SitePanel:
+    rows = [status_row(Cell("NTP"), own.status.time_server())] if own.status.settings.serves_time else []
+    return SitePanel(
+        "Time",
+        ("Service", "State", "Details"),
+        rows,
+        "The gateway serves no time.",
+        actions=own.actions(("Edit time service", "settings/time/")),
     )
 
 

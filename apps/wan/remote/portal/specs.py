@@ -12,9 +12,11 @@ from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevic
 from apps.wan.remote.portal.selectors import entitled_devices
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.zones.engine.rules import ISOLATED, PEOPLE, Endpoint, rules_of
+from nfvportal.common.inputs.groups import ADDRESSES, prefixes_in
 from nfvportal.portal.accounts.sealing import can_unseal, unseal
 from nfvportal.portal.accounts.users import sso_groups
 from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.lists.groups import groups_named
 
 
 class RemoteSpecs:
@@ -92,7 +94,8 @@ def has_allowing_rule(device: RemoteDevice) -> bool:
     sources = {each.source for each in rules_of(policy.rules if policy else ()) if each.action == "allow"}
     general = {Endpoint("any"), Endpoint("zone", ISOLATED), Endpoint("network", device.access.network.name)}
     general.add(Endpoint("site", device.access.gateway.site.name))
-    prefixes = [each.value for each in sources if each.kind == "prefix"]
+    groups = groups_named({str(each) for each in sources if each.kind == ADDRESSES})
+    prefixes = [own for each in sources for own in prefixes_in(each.members(groups))]
     prefixes += [
         own
         for _, each in _people([each for each in sources if each.kind in PEOPLE], [device])

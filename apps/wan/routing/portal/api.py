@@ -7,7 +7,8 @@ from django.db.models import QuerySet
 from drf_spectacular.utils import OpenApiParameter, extend_schema, extend_schema_view
 from rest_framework import serializers
 
-from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal import static_routes
+from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting, StaticRoute
 from apps.wan.routing.portal.services import (
     NEIGHBOUR_FIELDS,
     SETTINGS,
@@ -102,3 +103,29 @@ class BgpNeighbourViewSet(GatewayRowViewSet):
     def save_fields(self, entity: BgpNeighbour, fields: Mapping[str, Any]) -> BgpNeighbour:
         """Save with an audit entry."""
         return neighbour_save(neighbour=entity, fields=fields, actor=self.request.user)
+
+
+class StaticRouteSerializer(StrictModelSerializer):
+    """A network behind a router of the gateway's LAN."""
+
+    gateway = serializers.SlugRelatedField(slug_field="name", queryset=Device.objects.all())
+
+    class Meta:
+        model = StaticRoute
+        fields = ("id", "gateway", *static_routes.FIELDS, "rejected")
+        validators = ()  # the service reports a duplicate by its field
+
+
+class StaticRouteViewSet(GatewayRowViewSet):
+    """Static routes."""
+
+    serializer_class = StaticRouteSerializer
+    queryset = StaticRoute.objects.select_related("gateway")
+
+    def save_fields(self, entity: StaticRoute, fields: Mapping[str, Any]) -> StaticRoute:
+        """Save with an audit entry."""
+        return static_routes.route_save(row=entity, fields=fields, actor=self.request.user)
+
+    def delete_entity(self, entity: StaticRoute) -> None:
+        """Delete with an audit entry."""
+        static_routes.route_delete(row=entity, actor=self.request.user)

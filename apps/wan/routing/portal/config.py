@@ -6,10 +6,15 @@ from typing import Any
 
 from django.db.models import QuerySet
 
-from apps.wan.routing.portal.api import BgpNeighbourSerializer, GatewayRoutingSerializer
-from apps.wan.routing.portal.models import ALWAYS, BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.api import (
+    BgpNeighbourSerializer,
+    GatewayRoutingSerializer,
+    StaticRouteSerializer,
+)
+from apps.wan.routing.portal.models import ALWAYS, BgpNeighbour, GatewayRouting, StaticRoute
 from apps.wan.routing.portal.services import neighbour_save, routing_delete, routing_save
 from apps.wan.routing.portal.site_routes import routing_lock
+from apps.wan.routing.portal.static_routes import route_delete, route_save
 from apps.wan.shared.portal.gateway_section import GatewaySection
 from nfvportal.portal.accounts.sealing import can_unseal
 from nfvportal.portal.config.models import ChangeRecord
@@ -82,3 +87,26 @@ class BgpNeighbours(_RoutingSection):
     def save(self, row: BgpNeighbour | None, fields: Data) -> BgpNeighbour:
         """Save the neighbour."""
         return neighbour_save(neighbour=row or BgpNeighbour(), fields=fields, actor=self.actor)
+
+
+class StaticRoutes(GatewaySection):
+    """Networks behind the routers of a LAN."""
+
+    serializer = StaticRouteSerializer
+    key = ("gateway", "prefix")
+    manual = "wan/addresses.md#static-routes"
+    tab = "lan/#static-routes"
+    address_fields, has_local_addresses = ("via",), True
+    effects = "apps.wan.shared.portal.effects:ended_connections"
+
+    def rows(self) -> QuerySet[StaticRoute]:
+        """Return the routes of all gateways."""
+        return StaticRoute.objects.select_related("gateway")
+
+    def save(self, row: StaticRoute | None, fields: Data) -> StaticRoute:
+        """Save with an audit entry."""
+        return route_save(row=row or StaticRoute(), fields=fields, actor=self.actor)
+
+    def delete(self, row: StaticRoute) -> None:
+        """Delete with an audit entry."""
+        route_delete(row=row, actor=self.actor)

@@ -1,4 +1,6 @@
-"""Routing between sites: the settings of a headquarters gateway, and BGP neighbours."""
+"""Routing between sites: the settings of a headquarters gateway, BGP neighbours and static routes."""
+
+from typing import Any
 
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
@@ -102,3 +104,42 @@ class BgpNeighbour(models.Model):
     def password(self) -> str:
         """The TCP MD5 password; empty if the session has none."""
         return unseal(self.password_sealed) if self.password_sealed else ""
+
+
+class StaticRoute(models.Model):
+    """A network behind a router of the LAN. One that is offered is checked as if a BGP neighbour announced it."""
+
+    gateway = models.ForeignKey(Device, on_delete=models.CASCADE, related_name="static_routes")
+    prefix = models.CharField("network", max_length=43, help_text="E.g. 10.11.50.0/24.")
+    via = models.CharField("router", max_length=39, help_text="Its address in a network of this site.")
+    is_offered = models.BooleanField(
+        "offer to other sites", default=False, help_text="They then reach the network through this gateway."
+    )
+    accepted = models.JSONField(default=list, blank=True, editable=False)
+    rejected = models.JSONField(
+        default=dict, blank=True, editable=False, help_text="Why other sites do not get it, by its prefix."
+    )
+
+    class Meta:
+        ordering = ("pk",)
+        constraints = [models.UniqueConstraint(fields=["gateway", "prefix"], name="static_route_once")]
+
+    def __str__(self) -> str:
+        return self.prefix
+
+    @property
+    def received(self) -> list[str]:
+        """What it announces."""
+        return [self.prefix] if self.is_offered else []
+
+
+def behind_routers(owner: str = "gateway", **filters: Any) -> list[tuple[Any, str]]:
+    """Return the prefixes that other sites reach through LAN routers, each after its ``owner``. One query."""
+    learned, static = (
+        model._default_manager.filter(**filters)
+        .exclude(accepted=[])
+        .order_by()
+        .values_list(owner, "accepted")
+        for model in (BgpNeighbour, StaticRoute)
+    )
+    return [(own, prefix) for own, prefixes in learned.union(static) for prefix in prefixes]

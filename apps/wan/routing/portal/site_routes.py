@@ -13,7 +13,7 @@ from apps.wan.formats.pair_spec import MAX_LEARNED
 from apps.wan.lan.portal.models import LanSettings, ZonePolicy
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet
 from apps.wan.routing.engine.route_policy import Announcement, review
-from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting, StaticRoute
 from apps.wan.shared.engine.site_prefixes import containing, summarise
 from apps.wan.standby.portal.services import with_standbys_mark
 from apps.wan.zones.engine.rules import rules_of
@@ -21,6 +21,7 @@ from nfvportal.portal.inventory.desired_states import device_announce
 from nfvportal.portal.inventory.models import Device, Interface
 
 _LOCK: Final = 0x6E667672  # "nfvr"
+_Source = BgpNeighbour | StaticRoute
 
 
 class _Pair(NamedTuple):
@@ -42,7 +43,10 @@ def site_routes_refresh(gateway_ids: Collection[int] | None = None) -> None:
     Complexity: one query if no gateway uses these features, otherwise linear in the prefixes of those networks.
     """
     hubs = GatewayRouting.objects.exclude(connects_branches=False, branch_summary=[])
-    users = hubs.values_list("gateway").union(BgpNeighbour.objects.values_list("gateway"))
+    routes = StaticRoute.objects.exclude(is_offered=False, accepted=[], rejected={})
+    users = hubs.values_list("gateway").union(
+        BgpNeighbour.objects.values_list("gateway"), routes.order_by().values_list("gateway")
+    )
     if not (in_use := {pk for (pk,) in users}):
         return
     pending = in_use if gateway_ids is None else set(gateway_ids)
@@ -52,7 +56,10 @@ def site_routes_refresh(gateway_ids: Collection[int] | None = None) -> None:
             members = _connected(pending.pop())
             pending -= members
             pairs = _pairs_of(members)
-            neighbours = list(BgpNeighbour.objects.filter(gateway__in=members).order_by("pk"))
+            neighbours: list[_Source] = [
+                *routes.filter(gateway__in=members),
+                *BgpNeighbour.objects.filter(gateway__in=members).order_by("pk"),
+            ]
             changed = _prefixes_review(neighbours, pairs) if neighbours else set()
             for settings in hubs.filter(gateway__in=members):
                 if _summary_update(settings, neighbours, pairs):
@@ -111,7 +118,7 @@ def _pairs_of(members: Collection[int]) -> list[_Pair]:
     return list(pairs.values())
 
 
-def _prefixes_review(neighbours: Sequence[BgpNeighbour], pairs: Collection[_Pair]) -> set[int]:
+def _prefixes_review(neighbours: Sequence[_Source], pairs: Collection[_Pair]) -> set[int]:
     """Store what is accepted from each neighbour; return the gateways for which that changed."""
     subnets: dict[int, list[str]] = {}
     for pair in pairs:
@@ -122,7 +129,9 @@ def _prefixes_review(neighbours: Sequence[BgpNeighbour], pairs: Collection[_Pair
         *(networks[pk] for pk in hubs)
     )
     announcements = [
-        Announcement(
+        Announcement(row.gateway_id, row.received, held=set(row.accepted), allowed=row.received, reserved=())
+        if isinstance(row, StaticRoute)
+        else Announcement(
             row.gateway_id,
             row.received,
             held=set(row.accepted),
@@ -160,7 +169,7 @@ def _connected_networks(gateway_ids: Collection[int]) -> Mapping[int, list[str]]
 
 
 def _summary_update(
-    settings: GatewayRouting, neighbours: Collection[BgpNeighbour], pairs: Collection[_Pair]
+    settings: GatewayRouting, neighbours: Collection[_Source], pairs: Collection[_Pair]
 ) -> bool:
     """Store the summary of a headquarters' branches; return whether it changed."""
     own = [pair for pair in pairs if pair.headquarters == settings.gateway_id and settings.connects_branches]

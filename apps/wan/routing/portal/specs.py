@@ -11,13 +11,13 @@ from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.ipsec.portal.models import IpsecPeer
 from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.pairs.portal.models import SitePair, WanLink
-from apps.wan.routing.portal.models import OFF, BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.models import OFF, BgpNeighbour, GatewayRouting, StaticRoute
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 from apps.wan.zones.engine.rules import TRUSTED
 
 
 class RoutingSpecs:
-    """The routing settings and learned prefixes of some gateways, read in four queries."""
+    """The routing settings and learned prefixes of some gateways, read in five queries."""
 
     def __init__(self, gateway_ids: Collection[int]) -> None:
         self._settings = {
@@ -33,6 +33,9 @@ class RoutingSpecs:
         rows = BgpNeighbour.objects.filter(gateway__in=gateway_ids).defer("received", "rejected")
         for row in rows.order_by("address"):
             self._neighbours[row.gateway_id].append(row)
+        self.static_routes: defaultdict[int, list[StaticRoute]] = defaultdict(list)
+        for route in StaticRoute.objects.filter(gateway__in=gateway_ids):
+            self.static_routes[route.gateway_id].append(route)
         self.networks: defaultdict[int, list[LanNetwork]] = defaultdict(list)
         for network in LanNetwork.objects.filter(gateway__in=gateway_ids):
             self.networks[network.gateway_id].append(network)
@@ -104,7 +107,11 @@ class RoutingSpecs:
         return [*others, *lans, *self._learned(pair.gateway_b_id), *behind_peers]
 
     def _learned(self, gateway_id: int) -> list[str]:
-        return sorted({prefix for row in self._neighbours[gateway_id] for prefix in row.accepted})
+        sources: list[BgpNeighbour | StaticRoute] = [
+            *self._neighbours[gateway_id],
+            *self.static_routes[gateway_id],
+        ]
+        return sorted({prefix for row in sources for prefix in row.accepted})
 
 
 def _is_address(host: str) -> bool:

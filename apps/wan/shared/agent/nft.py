@@ -1,12 +1,12 @@
 """How the records of a spec are written in nftables rules."""
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, collapse_addresses
 
 from apps.wan.formats.pair_spec import GatewayLink, ReservationSpec
 from apps.wan.qos.engine.traffic_classes import Match, ranges_of
 from apps.wan.shared.engine.addresses import of_version
-from nfvportal.datapath.linux.nftables import FAMILIES, named_set
+from nfvportal.datapath.linux.nftables import FAMILIES, listed, named_set
 
 
 def place_of(link: GatewayLink, version: int = 4) -> str:
@@ -17,6 +17,11 @@ def place_of(link: GatewayLink, version: int = 4) -> str:
 def prefix_set(name: str, version: int, prefixes: Iterable[str]) -> str:
     """Return a named set with the prefixes of one IP version."""
     return named_set(name, f"ipv{version}_addr; flags interval; auto-merge", of_version(version, prefixes))
+
+
+def prefix_list(prefixes: Iterable[str]) -> str:
+    """Return an anonymous set of some IPv4 prefixes, which may overlap."""
+    return listed(map(str, collapse_addresses(map(IPv4Network, prefixes))))
 
 
 def interface_set(name: str, interfaces: Iterable[str]) -> str:

@@ -22,6 +22,7 @@ def _bits(prefix: str) -> str:
     ]
 
 
+@lru_cache(maxsize=65_536)
 def _prefix(bits: str) -> str:
     width = _WIDTH[bits[0]]
     return str(ip_network((int(bits[1:].ljust(width, "0"), 2).to_bytes(width // 8), len(bits) - 1)))
@@ -30,6 +31,13 @@ def _prefix(bits: str) -> str:
 def containing(prefix: str, networks: Iterable[str]) -> str:
     """Return the first network that contains or equals a prefix; empty if there is none."""
     return next((network for network in networks if _bits(prefix).startswith(_bits(network))), "")
+
+
+@lru_cache(maxsize=16_384)
+def supernets(prefix: str) -> frozenset[str]:
+    """Return a prefix and all that contain it. With a set of networks, this replaces ``containing``."""
+    bits = _bits(prefix)
+    return frozenset(_prefix(bits[:end]) for end in range(1, len(bits) + 1))
 
 
 def without(prefix: str, holes: Iterable[str]) -> list[str]:

@@ -13,8 +13,10 @@ from apps.wan.internet.engine.policy import OFF
 from apps.wan.internet.portal.models import WanSettings
 from apps.wan.internet.portal.specs import gateway_access
 from apps.wan.lan.portal.selectors import LanStatus
+from apps.wan.zones.portal.groups import group_uses
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.groups import ADDRESSES, PORTS
 from nfvportal.common.inputs.records import record, write_record
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.config.models import ChangeRecord
@@ -22,7 +24,13 @@ from nfvportal.portal.inventory.agent_messages import NoAnswerError, Question
 from nfvportal.portal.inventory.models import Device, DeviceStatus
 
 MAX_ASKED: Final = 25
-_OF_GATEWAYS: Final = ("wan.networks", "wan.port_forwards", "wan.lan_settings")
+_OF_GATEWAYS: Final = (
+    "wan.networks",
+    "wan.port_forwards",
+    "wan.public_addresses",
+    "wan.static_routes",
+    "wan.lan_settings",
+)
 
 
 def ended_connections(records: Sequence[ChangeRecord]) -> list[Callable[[], SitePanel]]:
@@ -40,8 +48,22 @@ def ended_connections(records: Sequence[ChangeRecord]) -> list[Callable[[], Site
         row.gateway_id: gateway_access(row, row.pairs.all()) for row in settings.prefetch_related("pairs")
     }
     exits = {pk: write_record(access.policy or InternetPolicy(OFF)) for pk, access in accesses.items()}
+    groups = {
+        f"{kind}:{each.key[0]}"
+        for each in records
+        if each.section == "rule_groups"
+        for kind in (ADDRESSES, PORTS)
+    }
+    users = [
+        pk
+        for use in (group_uses() if groups else ())
+        if groups.intersection(use.references)
+        for pk in use.device_ids
+    ]
     rows = Device.objects.filter(
-        Q(name__in=names) | Q(pk__in=exits) | Q(lan_settings__zone_policy__in=policies)
+        Q(name__in=names)
+        | Q(pk__in=[*exits, *users], stands_by=None)
+        | Q(lan_settings__zone_policy__in=policies)
     )
     gateways = sorted(rows, key=lambda each: each.status != DeviceStatus.ONLINE)
     asked = gateways[:MAX_ASKED]

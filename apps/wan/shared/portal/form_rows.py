@@ -14,10 +14,12 @@ from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.qos.engine.traffic_classes import CLASSES, SWITCHES
 from apps.wan.remote.portal.models import PeopleGroup, RemoteDevice
 from apps.wan.zones.engine.rules import ZONES, parse_rule
+from apps.wan.zones.engine.schedules import schedule_text
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.groups import ADDRESSES, PORTS
 from nfvportal.portal.config.changes.fields import MAX_CHOICES, cells_of
 from nfvportal.portal.inventory.models import Site
-from nfvportal.portal.lists.models import Kind
+from nfvportal.portal.lists.models import Kind, RuleGroup
 from nfvportal.portal.lists.selectors import list_names
 from nfvportal.portal.web.pages.widgets import Cells, ChoicesField, Input, ListField, RowsField
 
@@ -37,12 +39,15 @@ _SUBNET: Final = ("prefix", "is_default", "home", "index")
 def zone_rules() -> RowsField:
     """Return the rules of a zone policy."""
     networks = LanNetwork.objects.order_by("name").values_list("name", flat=True).distinct()[:MAX_CHOICES]
+    groups = RuleGroup.objects.values_list("name", flat=True)
+    ports = [f"{PORTS}:{name}" for name in groups.filter(kind=PORTS)[:MAX_CHOICES]]
     names = {
         "zone": ZONES,
         "network": networks,
         "peer": IpsecPeer.objects.order_by("name").values_list("name", flat=True).distinct()[:MAX_CHOICES],
         "site": Site.objects.values_list("name", flat=True)[:MAX_CHOICES],
         "list": list_names(Kind.ADDRESSES),
+        ADDRESSES: groups.filter(kind=ADDRESSES)[:MAX_CHOICES],
         "group": PeopleGroup.objects.values_list("name", flat=True)[:MAX_CHOICES],
         "person": RemoteDevice.objects.order_by("owner__username")
         .values_list("owner__username", flat=True)
@@ -53,13 +58,14 @@ def zone_rules() -> RowsField:
         Input("Action", ["allow", "deny"]),
         Input("Source", suggestions=ends, example="network:guests"),
         Input("Destination", suggestions=[*ends, "gateway"], example="internet"),
-        Input("Services", example="tcp:80,443"),
+        Input("Services", suggestions=ports, example="tcp:80,443"),
+        Input("Schedule", example="mon-fri 08:00-18:00"),
         Input("Comment"),
         split=_rule_cells,
         join=_rule,
         is_ordered=True,
-        help_text="The first rule that matches decides. Source and destination may also be addresses or prefixes. "
-        "No services: all.",
+        help_text="The first rule that matches decides. Source and destination may also be an address, a prefix, a "
+        "range or host:NAME. No services: all. No schedule: always.",
     )
 
 
@@ -67,23 +73,25 @@ def _rule_cells(text: str) -> Cells:
     try:
         rule = parse_rule("", text)
     except InvalidInputError:
-        return "", "", "", "", text.removeprefix("#").strip()
+        return "", "", "", "", "", text.removeprefix("#").strip()
     return (
         rule.action,
         str(rule.source),
         str(rule.destination),
         " ".join(map(str, rule.services)),
+        schedule_text(rule.schedule),
         rule.comment,
     )
 
 
 def _rule(cells: Cells) -> str:
-    action, source, destination, services, comment = cells
+    action, source, destination, services, schedule, comment = cells
     if not any(cells[:-1]):
         return f"# {comment}"
     if not (action and source and destination):
         raise forms.ValidationError("Each rule needs an action, a source and a destination.")
-    return f"{action} {source} to {destination} {services} # {comment}"
+    times = f"during {schedule}" if schedule else ""
+    return f"{action} {source} to {destination} {services} {times} # {comment}"
 
 
 def dhcp_options() -> RowsField:

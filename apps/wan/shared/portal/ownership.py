@@ -7,11 +7,13 @@ from django.db.models import Q, QuerySet
 
 from apps.wan.formats.lan_spec import is_mac
 from apps.wan.lan.portal.models import LanNetwork, LanSettings, ZonePolicy
+from apps.wan.lan.portal.specs import groups_of
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.reservations.portal.models import Reservation
-from apps.wan.routing.portal.models import BgpNeighbour
+from apps.wan.routing.portal.models import BgpNeighbour, StaticRoute
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 from apps.wan.zones.engine.rules import TRUSTED, rules_of
+from nfvportal.common.inputs.groups import prefixes_in
 from nfvportal.plugins import ListUse, PortUse
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.inventory.models import Device, LinkKind
@@ -115,22 +117,24 @@ def home_prefixes(site_id: int) -> Iterator[str]:
         yield from network.prefixes
     for accepted in BgpNeighbour.objects.filter(gateway__in=gateways).values_list("accepted", flat=True):
         yield from accepted
+    yield from StaticRoute.objects.filter(gateway__in=gateways).values_list("prefix", flat=True)
 
 
 def denied_sources(gateway: Device) -> Iterator[str]:
     """Yield the sources whose forwarded traffic a gateway's blocks and zone rules deny by their addresses."""
     for row in LanSettings.objects.filter(gateway=gateway).select_related("zone_policy"):
         yield from (host for host in row.blocked_hosts if not is_mac(host))
-        for rule in rules_of(row.zone_policy.rules if row.zone_policy else ()):
-            if rule.action == "deny" and rule.destination.kind != "gateway":
-                yield from _source_prefixes(gateway, rule.source.kind, rule.source.value)
+        rules = rules_of(row.zone_policy.rules if row.zone_policy else ())
+        denials = [each for each in rules if each.action == "deny" and each.destination.kind != "gateway"]
+        groups = groups_of(denials)
+        for source in dict.fromkeys(each.source for each in denials):
+            yield from prefixes_in(source.members(groups))
+            yield from _source_prefixes(gateway, source.kind, source.value)
 
 
 def _source_prefixes(gateway: Device, kind: str, value: str) -> Iterator[str]:
     """Yield the local prefixes by which a rule recognises its source. An interface of its own needs none."""
-    if kind == "prefix":
-        yield value
-    elif kind == "site" and value == gateway.site.name:
+    if kind == "site" and value == gateway.site.name:
         yield from VirtualSubnet.objects.filter(pair__gateway_a=gateway).values_list("prefix", flat=True)
         yield from (prefix for prefixes in network_prefixes(gateway).values() for prefix in prefixes)
     elif (kind, value) == ("zone", TRUSTED):  # a LAN that the system configures

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from apps.wan.formats.dns_views import filters_of, running_views, views_of
+from apps.wan.formats.dns_views import filters_of, views_of
 from apps.wan.formats.lan_spec import LanSpec, Network
 from apps.wan.lan.engine.name_access import Access
 from apps.wan.shared.agent.nft import prefix_set
@@ -33,7 +33,12 @@ class DnsRules:
         self._own_servers, self._sent_by = own_servers, sent_by
         self._networks = lan.networks if lan.has_resolver else ()
         self._filtered = [each for each in self._networks if filters_of(lan, each)]
-        self._views = running_views(lan)
+        self._views_of = {each: views_of(lan, each) for each in self._networks}
+        self._views = list(
+            {
+                each.port: each for own in self._views_of.values() for each in own.values() if each.port
+            }.values()
+        )
 
     def parts(self, *, is_guard: bool) -> Iterator[str]:
         """Yield the sets and chains. The guard only denies."""
@@ -88,7 +93,7 @@ class DnsRules:
     def _by_host(self, network: Network, action: Callable[[int, Access], str]) -> Iterator[str]:
         actions = {
             prefix: action(view.port, view.access)
-            for prefix, view in views_of(self._lan, network).items()
+            for prefix, view in self._views_of[network].items()
             if not prefix or version_of(prefix) == self._version
         }
         for prefix, each in actions.items() if any(actions.values()) else ():

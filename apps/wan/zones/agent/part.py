@@ -3,27 +3,33 @@
 import asyncio
 import contextlib
 import socket
+import time
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import cache, partial
 
+from apps.wan.diagnostics.engine.diagnosis import Result
 from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.dns_views import VIEW_PORTS, View, view_of
-from apps.wan.formats.lan_spec import EndedConnections, LanSpec
+from apps.wan.formats.lan_spec import NO_LAN, EndedConnections, LanSpec
 from apps.wan.formats.pair_spec import InternetPolicy
 from apps.wan.shared.agent.part import GatewayState, Part
 from apps.wan.shared.agent.rows import batches_of
 from apps.wan.zones.agent.blocked_addresses import BlockedAddresses
 from apps.wan.zones.agent.blocked_frames import BlockedFrames
+from apps.wan.zones.agent.clock import idle_rules, local_time
 from apps.wan.zones.agent.firewall_log import FirewallLog
+from apps.wan.zones.agent.group_sets import HOST_SETS, private_of
+from apps.wan.zones.agent.host_names import Addresses, HostNames, server_of
 from apps.wan.zones.agent.list_sets import LIST_SETS
 from apps.wan.zones.agent.peer_zones import PeerZones
 from apps.wan.zones.agent.preview import ended_connections
-from apps.wan.zones.agent.rules import TABLE, Site, zone_tables
+from apps.wan.zones.agent.rules import TABLE, Site, host_updates, zone_tables
 from nfvportal.agent.guard import Guard
 from nfvportal.agent.role import RoleContext
 from nfvportal.datapath.linux.conntrack import Connection, connections, forget
 from nfvportal.datapath.linux.dns import DNS_PORT
-from nfvportal.datapath.linux.nftables import NftTable
+from nfvportal.datapath.linux.nftables import NftTable, nft
 
 
 class ZonesPart(Part):
@@ -34,11 +40,13 @@ class ZonesPart(Part):
 
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
-        self._table, self._guard = NftTable(TABLE, LIST_SETS), Guard(context.state_dir, "zones")
+        self._table, self._guard = NftTable(TABLE, LIST_SETS | HOST_SETS), Guard(context.state_dir, "zones")
         self._texts = "", ""
         self._log: FirewallLog | None = None
         self._blocked, self._frames = BlockedAddresses(), BlockedFrames()
         self._live: Site | None = None
+        self._names = HostNames(context.state_dir, state.pass_due.set)
+        self._installed_hosts: Addresses = {}
 
     async def reconcile(self) -> None:
         """Install the rules before the networks get their addresses."""
@@ -47,21 +55,31 @@ class ZonesPart(Part):
             await asyncio.to_thread(self._report, self._log)
         has_moved = await asyncio.to_thread(self._blocked.follow, state.settings.lan.blocked_hosts)
         state.blocked_addresses = [address for _, address in self._blocked.addresses]
-        if state.is_new or has_moved or (self._live and self._live.lists != state.lists):
-            site = self._site()
+        if state.is_new:
+            await self._names.watch(state.settings.lan)
+        site, live = self._site(), self._live
+        is_due = live is None or (live.lists, live.idle) != (site.lists, site.idle)
+        if state.is_new or has_moved or is_due or (live and private_of(live.hosts) != private_of(site.hosts)):
             self._live = replace(site, blocked_addresses=self._blocked.addresses)
             # The guard's rules outlast a reboot, after which other hosts may have these addresses.
+            guarded = replace(site, hosts=private_of(site.hosts))
             self._texts = (
                 await asyncio.to_thread(zone_tables, self._live),
-                zone_tables(site, self._guard.table),
+                await asyncio.to_thread(zone_tables, guarded, self._guard.table),
             )
+        state.set_findings(self, list(self._findings()) if state.is_active else [])
         with self.protecting():
-            await asyncio.to_thread(self._install)
+            await asyncio.to_thread(self._install, site)
 
     async def withdraw(self) -> None:
         """Remove the rules."""
         self._texts, self._live = ("", ""), None
+        await self._names.watch(NO_LAN)
         await asyncio.to_thread(self._install)
+
+    async def close(self) -> None:
+        """Stop looking up host names."""
+        await self._names.close()
 
     async def preview(self, lan: LanSpec, internet: InternetPolicy | None) -> EndedConnections:
         """Return the open connections that other LAN settings would end."""
@@ -72,15 +90,37 @@ class ZonesPart(Part):
         neighbours = [each.address for each in state.settings.bgp.neighbours]
         peer = state.settings.standby.peer_address if state.settings.standby else ""
         pairs, ports = state.specs_of(state.described), state.settings.open_ports
-        ipsec = PeerZones(state.settings.ipsec_peers)
         return Site(
-            state.settings.lan, pairs, neighbours, peer, lists=state.lists, open_ports=ports, ipsec=ipsec
+            state.settings.lan,
+            pairs,
+            neighbours,
+            peer,
+            lists=state.lists,
+            open_ports=ports,
+            ipsec=PeerZones(state.settings.ipsec_peers),
+            idle=idle_rules(state.settings.lan, time.time()),
+            hosts=self._names.addresses,
         )
 
-    def _install(self) -> None:
+    def _findings(self) -> Iterator[Result]:
+        lan = self.state.settings.lan
+        if any(each.schedule for each in lan.rules) and local_time(lan, time.time()) is None:
+            fix = "Install tzdata on the gateway." if lan.time_zone else "Give the site a time zone."
+            words = "The local time is unknown, so of the rules with a schedule only the denials apply, at all times."
+            yield Result("lan", "failed", words, fix)
+        if names := self._names.unresolved:
+            fix = "Check the name." if server_of(lan) else "Add a network, or set the site's name servers."
+            more = f" and {len(names) - 1} more" * (len(names) > 1)
+            yield Result("lan", "failed", f"Zone rules find no address for {names[0]}{more}.", fix)
+
+    def _install(self, site: Site | None = None) -> None:
         if self._table.ensure(self._texts[0]):
+            self._installed_hosts = self._live.hosts if self._live else {}
             self._log = FirewallLog(self.state.settings.lan.rules) if self._texts[0] else None
             self._forget_queries()
+        if site and site.hosts != self._installed_hosts:
+            nft("-f", "-", text=host_updates(site))
+            self._installed_hosts = site.hosts
         self._frames.ensure(self._live)
         self._guard.ensure(self._texts[1])
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final
 
 from apps.wan.formats.ipsec_spec import (
@@ -11,9 +12,11 @@ from apps.wan.formats.ipsec_spec import (
     peer_interfaces,
     peer_prefixes,
 )
+from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.shared.agent.nft import interface_set
-from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.shared.engine.site_prefixes import containing, supernets
 from apps.wan.zones.engine.rules import Endpoint, ZoneRule
+from nfvportal.common.inputs.groups import prefixes_in
 from nfvportal.datapath.linux.nftables import listed
 
 BGP_PORT: Final = 179
@@ -39,12 +42,14 @@ class PeerZones:
         """Return the peer that an address or prefix is behind; empty if there is none."""
         return next((peer.name for peer in self.peers if containing(address, peer.prefixes)), "")
 
-    def may_match(self, rule: ZoneRule, endpoint: Endpoint) -> bool:
-        """Whether an end of a rule can apply to a peer's host. To allow, it must name the peer or its addresses."""
-        is_named = endpoint.kind == "peer" or (
-            endpoint.kind == "prefix" and bool(self.name_at(endpoint.value))
-        )
-        return is_named or rule.action == "deny"
+    def may_match(self, rule: ZoneRule, endpoint: Endpoint, lan: LanSpec) -> bool:
+        """Whether an end of a rule can apply to a peer's host. To allow, it must name the peer or its addresses.
+
+        A group must have no member that is wider than a peer's network.
+        """
+        if endpoint.kind == "peer" or rule.action == "deny":
+            return True
+        return _lists_hosts(prefixes_in(lan.members_of(endpoint)), tuple(self.prefixes))
 
     def is_needed(self, client: str, protocol: str, port: int) -> bool:
         """Whether ``needed`` matches a connection to the gateway."""
@@ -78,11 +83,17 @@ class PeerZones:
             if peer.name == name
         ]
 
-    def unnamed(self, rule: ZoneRule, client: str, server: str) -> str:
+    def unnamed(self, rule: ZoneRule, client: str, server: str, lan: LanSpec) -> str:
         """Return the match that keeps a rule from the peers that it may not apply to."""
         ends = ((rule.source, client), (rule.destination, server)) if self.peers else ()
         return " ".join(
             f"{interface}name != @peer_tunnels"
             for endpoint, interface in ends
-            if endpoint.kind != "gateway" and not self.may_match(rule, endpoint)
+            if endpoint.kind != "gateway" and not self.may_match(rule, endpoint, lan)
         )
+
+
+@lru_cache(maxsize=4096)
+def _lists_hosts(prefixes: tuple[str, ...], behind_peers: tuple[str, ...]) -> bool:
+    is_wider = any(not (supernets(own) - {own}).isdisjoint(prefixes) for own in behind_peers)
+    return not is_wider and any(containing(each, behind_peers) for each in prefixes)

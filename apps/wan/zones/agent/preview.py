@@ -15,7 +15,9 @@ from apps.wan.internet.engine.policy import LOCAL, OFF
 from apps.wan.lan.engine.values import network_of
 from apps.wan.shared.agent.marks import HEADQUARTERS_MARK
 from apps.wan.shared.engine.addresses import of_version
-from apps.wan.shared.engine.site_prefixes import containing, is_default_route
+from apps.wan.shared.engine.site_prefixes import containing, is_default_route, without
+from apps.wan.zones.agent.clock import idle_rules
+from apps.wan.zones.agent.host_names import look_up, server_of
 from apps.wan.zones.agent.rules import Site
 from apps.wan.zones.agent.verdicts import GATEWAY, LINK, End, Opened, Policy, reaches
 from nfvportal.common.errors import InvalidInputError
@@ -38,7 +40,11 @@ def ended_connections(site: Site, lan: LanSpec, internet: InternetPolicy | None 
     Raises:
         InvalidInputError: the kernel tracks no connections.
     """
-    before, after = Policy(site), Policy(replace(site, lan=lan))
+    hosts = dict(site.hosts)
+    for (name, _), found in look_up(server_of(site.lan), lan.host_names - hosts.keys()).items():
+        hosts[name] = hosts.get(name, frozenset()).union(found)
+    before = Policy(site)
+    after = Policy(replace(site, lan=lan, idle=idle_rules(lan, time.time()), hosts=hosts))
     kept = {(network.device, each) for network in lan.networks for each in network.addresses}
     lost = [
         prefix
@@ -46,8 +52,17 @@ def ended_connections(site: Site, lan: LanSpec, internet: InternetPolicy | None 
         for own, prefix in zip(network.addresses, network.prefixes, strict=True)
         if (network.device, own) not in kept
     ]
+    routed = [*(each.prefix for each in lan.routes), *(one for each in lan.networks for one in each.prefixes)]
+    unrouted = [
+        one
+        for each in site.lan.routes
+        if not containing(each.prefix, routed)
+        for one in without(each.prefix, routed)
+    ]
 
     def is_cut_off(end: End) -> bool:
+        if containing(end.address, unrouted):
+            return True
         if end.interface == GATEWAY or not containing(end.address, lost):
             return False
         # A network that only grows or shrinks keeps its gateway for the hosts that are still in it.
@@ -63,9 +78,13 @@ def ended_connections(site: Site, lan: LanSpec, internet: InternetPolicy | None 
     def ends(opened: Opened, mode: str) -> bool:
         is_outside = not before.is_inside(opened.client.address)
         was, stays = (
-            any(_forwards(one, opened, is_outside) for one in each.forwards) for each in (site.lan, lan)
+            {(one.address, one.uplink) for one in each.forwards if _forwards(one, opened, is_outside)}
+            for each in (site.lan, lan)
         )
-        is_lost = (was and not stays) or is_cut_off(opened.client) or is_cut_off(opened.server)
+        is_moved = bool(was) and not any(
+            stays & {(address, uplink), (address, "")} for address, uplink in was
+        )
+        is_lost = is_moved or is_cut_off(opened.client) or is_cut_off(opened.server)
         if internet and not (is_outside or opened.server.interface == GATEWAY):
             is_closed = not internet.uses(mode) or _is_off(opened, internet)
             is_lost |= is_closed and not before.is_inside(opened.server.address)

@@ -6,7 +6,7 @@ hooks instead of the forward hook, and has no interface on the side of the other
 """
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import product
 from pathlib import Path
@@ -15,22 +15,25 @@ from typing import Final, NamedTuple
 from apps.wan.formats.direct_spec import DIRECT_INTERFACE, DIRECT_PORT, DIRECT_PROBE_PORT
 from apps.wan.formats.dns_views import running_views
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
-from apps.wan.formats.lan_spec import NO_LAN, PROTOCOLS, LanSpec, is_mac
+from apps.wan.formats.lan_spec import NO_LAN, NTP_PORT, PROTOCOLS, LanSpec, is_mac
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
 from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.lan.engine.dhcp_options import DNS_SERVER, option_values
 from apps.wan.lan.engine.name_access import covers_dns
-from apps.wan.shared.agent.nft import interface_set, prefix_set
+from apps.wan.shared.agent.nft import interface_set, prefix_list, prefix_set
 from apps.wan.shared.engine.addresses import of_version, version_of
+from apps.wan.shared.engine.site_prefixes import PRIVATE as LOCAL_RANGES
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
 from apps.wan.zones.agent.dns_rules import TO_PORT, DnsRules
+from apps.wan.zones.agent.group_sets import GroupSets
+from apps.wan.zones.agent.host_names import Addresses
 from apps.wan.zones.agent.list_sets import ListSets
+from apps.wan.zones.agent.outcomes import PASSED_SET, Outcomes, is_long
 from apps.wan.zones.agent.peer_zones import PeerZones
 from apps.wan.zones.engine.rules import (
     INTERNET_ONLY,
     ISOLATED,
-    PRESET_DENIALS,
     TRUSTED,
     ZONES,
     Endpoint,
@@ -57,8 +60,6 @@ _LINK_PROTOCOLS: Final = {
     4: ("udp dport { 67, 68 }", "meta l4proto { 2, 112 }"),
     6: ("udp dport { 546, 547 }", "icmpv6 type { 130-136, 143 }", "meta l4proto 112"),
 }
-# The set of a denial's chain, with room for this many connections. The agent reads it more often than entries expire.
-LOG_SET, LOG_SIZE, LOG_TIMEOUT_S = "{}_log", 256, 20
 
 
 class _End(NamedTuple):
@@ -82,6 +83,8 @@ class Site:
         blocked_addresses: interface and IP address of the hosts that are blocked by their MAC address.
         lists: the folders of the block lists that the device has.
         open_ports: of UDP, for remote access and direct tunnels.
+        idle: the rules that are outside their schedules.
+        hosts: the addresses of the host names in rules.
     """
 
     lan: LanSpec
@@ -92,6 +95,8 @@ class Site:
     lists: Mapping[str, Path] = field(default_factory=dict)
     ipsec: PeerZones = field(default_factory=PeerZones)
     open_ports: Collection[int] = ()
+    idle: Collection[ZoneRule] = ()
+    hosts: Addresses = field(default_factory=dict)
 
     @property
     def links(self) -> set[str]:
@@ -113,6 +118,7 @@ class Site:
         known = {each for pair in self.pairs for each in (*pair.branch_prefixes, *pair.remote_prefixes)}
         known.update(each for pair in self.pairs if pair.internet for each in pair.internet.remote_prefixes)
         known.update(each for network in self.lan.networks for each in network.prefixes)
+        known.update(each.prefix for each in self.lan.routes)
         return [each for each in known if not is_default_route(each)]
 
     @property
@@ -136,7 +142,8 @@ class Site:
 def zone_tables(site: Site, table: str = TABLE) -> str:
     """Return the tables. Under another name they are the guard's, and count nothing.
 
-    A guard must stay small and never be stricter. So it has no lists: it allows the Internet in their place.
+    A guard must stay small and never be stricter. So it has no lists: it allows the Internet in their place, and
+    in that of the public addresses of host names. Of the rules with a schedule, it has those that allow.
     """
     lan = site.lan
     has_rules = lan.rules or lan.blocked_hosts or lan.devices(INTERNET_ONLY, ISOLATED) or running_views(lan)
@@ -152,6 +159,17 @@ def zone_tables(site: Site, table: str = TABLE) -> str:
     )
 
 
+def host_updates(site: Site) -> str:
+    """Return the commands that give the installed tables other addresses of host names."""
+    commands = []
+    for version, family in FAMILIES.items():
+        for name, elements in GroupSets(site.lan, version).host_elements(site.hosts).items():
+            commands.append(f"flush set {family} {TABLE} {name}")
+            commands += [f"add element {family} {TABLE} {name} {listed(elements)}"] if elements else []
+        commands += [f"flush set {family} {TABLE} {PASSED_SET}"] if is_long(site.lan) else []
+    return "\n".join([*commands, ""])
+
+
 class _Table:
     """The table of one IP version."""
 
@@ -165,6 +183,12 @@ class _Table:
             name: ListSets(at, version, site.listed_prefixes(name, version) if counts else ())
             for at, name in enumerate(listed_names)
         }
+        self._groups, self._outcomes = (
+            GroupSets(site.lan, version),
+            Outcomes(site.lan, version, counts=counts),
+        )
+        self._rules = [(at, rule) for at, rule in enumerate(site.lan.rules, 1) if self._is_in_force(rule)]
+        self._reached: dict[int, ZoneRule] = {}
         self._dns = DnsRules(
             site.lan,
             version,
@@ -175,12 +199,16 @@ class _Table:
     def parts(self) -> Iterator[str]:
         """Yield its sets and chains."""
         yield from self._sets()
-        for name, reason in PRESET_DENIALS.items():
-            yield from self._denial(name, reason)
-        for at, rule in enumerate(self._lan.rules, 1):
-            yield from (self._denial if rule.action == "deny" else self._permit)(
-                f"rule{at}", f"zone rule {at}"
-            )
+        chains = list(self._chains())
+        yield from self._outcomes.parts(self._reached)
+        yield from chains
+
+    def _is_in_force(self, rule: ZoneRule) -> bool:
+        if self._counts:
+            return rule not in self._site.idle
+        return rule.action == "allow" or not (rule.schedule or rule.names("list"))
+
+    def _chains(self) -> Iterator[str]:
         yield from self._dns.parts(is_guard=not self._counts)
         yield chain("queries", "", *self._queries(), "accept")
         yield chain("to_resolver", "", *self._blocks("saddr"), *self._dns.to_resolver())
@@ -195,6 +223,7 @@ class _Table:
             "ct state related accept",
             *self._dns.in_transit(),
             "ct status expected accept" if self._lan.helpers else "",
+            self._outcomes.shortcut,
             "ct direction reply goto reply",
             "goto original",
         )
@@ -241,37 +270,7 @@ class _Table:
         yield from (prefix_set(self._sites[name], version, each) for name, each in (lan.sites or {}).items())
         for each in self._lists.values():
             yield from each.sets()
-
-    def _permit(self, name: str, reason: str) -> Iterator[str]:
-        if self._counts:
-            yield f"counter {name} {{\n}}"
-        yield chain(
-            name, "", f'ct state new counter name "{name}"' * self._counts, f'accept comment "{reason}"'
-        )
-
-    def _denial(self, name: str, reason: str) -> Iterator[str]:
-        """Local hosts and other sites learn of it at once. An ICMP error to another site would miss the tunnels."""
-        comment, icmp = f'comment "{reason}"', "icmp" if self._version == 4 else "icmpv6"
-        log, address = LOG_SET.format(name), f"ipv{self._version}_addr"
-        connection = f"{self._ip} saddr . {self._ip} daddr . meta l4proto . th dport"
-        counting = (
-            f'counter name "{name}"',
-            f"ct direction original update @{log} {{ {connection} counter }}",
-        )
-        if self._counts:
-            yield f"counter {name} {{\n}}"
-            limits = f"size {LOG_SIZE}; flags dynamic, timeout; timeout {LOG_TIMEOUT_S}s"
-            yield named_set(log, f"{address} . {address} . inet_proto . inet_service; {limits}", ())
-        yield chain(
-            name,
-            "",
-            "ct state invalid drop",
-            *(counting if self._counts else ()),
-            f"iifname @networks meta l4proto tcp reject with tcp reset {comment}",
-            f"iifname @networks reject with {icmp} type admin-prohibited {comment}",
-            f"iifname @links {self._ip} saddr @inside meta l4proto tcp reject with tcp reset {comment}",
-            f"drop {comment}",
-        )
+        yield from self._groups.sets(self._site.hosts)
 
     def _against_bypass(self) -> str:
         """A remote device's packet stays on its tunnel's interface only while the rules that pass it on are missing."""
@@ -281,7 +280,9 @@ class _Table:
     def _against_spoofing(self) -> Iterator[str]:
         """The system may give a network more IPv6 prefixes, so only IPv4 is checked."""
         for device in sorted(self._lan.devices(INTERNET_ONLY, ISOLATED)) if self._version == 4 else ():
-            own = listed(each.prefixes[0] for each in self._lan.networks if each.device == device)
+            networks = (each for each in self._lan.networks if each.device == device)
+            behind = (prefix for each in networks for prefix in (*each.prefixes, *self._lan.routed_by(each)))
+            own = prefix_list(of_version(4, behind))
             yield f'iifname "{device}" ip saddr != {own} drop comment "the source is not in this network"'
 
     def _blocks(self, *ends: str) -> Iterator[str]:
@@ -307,10 +308,11 @@ class _Table:
 
     def _policy(self, client: _End, server: _End) -> Iterator[str]:
         """Yield the rules for traffic through the gateway: the operator's, and then those of the presets."""
-        for at, rule in enumerate(self._lan.rules, 1):
+        for at, rule in self._rules:
             if rule.destination.kind != "gateway":
                 yield from self._rule(at, rule, client, server)
         source, destination = f"{client.interface}name", f"{server.interface}name"
+        accept = self._outcomes.accept
         yield from self._site.ipsec.closed(source, destination)
         yield f"{source} @{ISOLATED} goto isolated"
         for forward in self._lan.forwards if self._version == 4 else ():
@@ -318,19 +320,16 @@ class _Table:
                 f"meta l4proto {listed(PROTOCOLS[forward.protocol])} th {server.port} {forward.target_ports}"
             )
             target = f"ip {server.address} {forward.target} {service}"
-            allowed = f'{target} accept comment "port forward {forward.name[:100]}"'
+            allowed = f'{target} {accept} comment "port forward {forward.name[:100]}"'
             if forward.sources:
-                yield from (
-                    f"{source} != @restricted ip {client.address} {each} {allowed}"
-                    for each in forward.sources
-                )
+                yield f"{source} != @restricted ip {client.address} {prefix_list(forward.sources)} {allowed}"
             else:
                 yield from (f"{source} != @restricted {allowed}", f"ct status dnat {allowed}")
         (internet,) = self._matches(Endpoint("internet"), server)
-        yield f'{source} @{INTERNET_ONLY} {internet} accept comment "this network reaches the Internet"'
+        yield f'{source} @{INTERNET_ONLY} {internet} {accept} comment "this network reaches the Internet"'
         yield f"{source} @{INTERNET_ONLY} goto guest"
-        yield f"{destination} != @restricted accept"
-        yield from (f"{match} accept" for match in self._matches(Endpoint("zone", TRUSTED), client))
+        yield f"{destination} != @restricted {accept}"
+        yield from (f"{match} {accept}" for match in self._matches(Endpoint("zone", TRUSTED), client))
         yield "goto closed"
 
     def _gateway(self) -> Iterator[str]:
@@ -351,7 +350,7 @@ class _Table:
         yield from self._dns.to_views()
         if self._lan.has_resolver:
             yield f"{TO_PORT} 53 jump to_resolver"
-        for at, rule in enumerate(self._lan.rules, 1):
+        for at, rule in self._rules:
             if rule.destination.kind == "gateway":
                 yield from self._rule(at, rule, _SENDER, _RECEIVER)
         yield "iifname != @restricted accept"
@@ -361,13 +360,14 @@ class _Table:
             if self._lan.has_resolver
             else f"{TO_PORT} 53 accept",
             f"{_PING[self._version]} accept",
+            f"udp dport {NTP_PORT} accept" * self._lan.serves_time,
             "goto gateway",
         )
 
     def _from_ipsec_peers(self) -> Iterator[str]:
         """Yield the rules for the gateway's own ports, of which a peer gets none by default."""
         for closed in self._site.ipsec.closed("iifname"):
-            for at, rule in enumerate(self._lan.rules, 1):
+            for at, rule in self._rules:
                 if rule.destination.kind == "gateway":
                     yield from (
                         f"iifname @peer_tunnels {each}" for each in self._rule(at, rule, _SENDER, _RECEIVER)
@@ -377,14 +377,14 @@ class _Table:
     def _queries(self) -> Iterator[str]:
         """Yield the rules for queries that were redirected to a view, and so no longer have port 53."""
         yield from self._blocks("saddr")
-        for at, rule in enumerate(self._lan.rules, 1):
-            services = tuple(Service(each, "") for each in ("udp", "tcp") if covers_dns(rule, each))
-            if rule.destination.kind == "gateway" and services:
+        for at, rule in self._rules:
+            if rule.destination.kind != "gateway":
+                continue
+            own = self._lan.services_of(rule)
+            if services := tuple(Service(each, "") for each in ("udp", "tcp") if covers_dns(own, each)):
                 yield from self._rule(at, replace(rule, services=services), _SENDER, _RECEIVER)
 
     def _rule(self, number: int, rule: ZoneRule, client: _End, server: _End) -> Iterator[str]:
-        if rule.action == "deny" and rule.names("list") and not self._counts:
-            return
         # A site that was renamed must not escape a denial.
         ends = [
             Endpoint("sites")
@@ -393,23 +393,31 @@ class _Table:
             for each in (rule.source, rule.destination)
         ]
         alternatives = (
-            self._matches(ends[0], client),
-            self._matches(ends[1], server),
+            self._end_matches(rule, ends[0], client),
+            self._end_matches(rule, ends[1], server),
             self._services(rule.services, server),
-            [self._site.ipsec.unnamed(rule, client.interface, server.interface)],
+            [self._site.ipsec.unnamed(rule, client.interface, server.interface, self._lan)],
         )
-        yield from (
-            " ".join(filter(None, (*matches, f"goto rule{number}"))) for matches in product(*alternatives)
-        )
+        for matches in product(*alternatives):
+            self._reached[number] = rule
+            yield " ".join(filter(None, (*matches, f"goto rule{number}")))
 
-    def _services(self, services: Iterable[Service], server: _End) -> list[str]:
+    def _end_matches(self, rule: ZoneRule, endpoint: Endpoint, end: _End) -> list[str]:
+        is_widened = not self._counts and rule.action == "allow" and self._groups.has_hosts(endpoint)
+        public = [
+            f"{self._ip} {end.address} != {listed(of_version(self._version, LOCAL_RANGES))}"
+        ] * is_widened
+        return [*self._matches(endpoint, end), *public]
+
+    def _services(self, services: Collection[Service], server: _End) -> list[str]:
         found = [
             f"{protocol} {server.port} {ports}"
             if ports
             else f"meta l4proto {_ICMP[self._version] if protocol == 'icmp' else protocol}"
-            for protocol, ports in services
+            for service in services
+            for protocol, ports in self._groups.services(service)
         ]
-        return found or [""]
+        return found if services else [""]
 
     def _matches(self, endpoint: Endpoint, end: _End) -> list[str]:
         """Return the alternatives by which a packet has an endpoint at one of its ends."""
@@ -436,13 +444,14 @@ class _Table:
                 return [f'{interface} "{REMOTE_INTERFACE}" {address} @{own}'] if own else []
             case ("peer", name):
                 return self._site.ipsec.matches(name, interface, address) if self._version == 4 else []
-            case ("prefix", prefix):
-                return [f"{address} {prefix}"] if version_of(prefix) == self._version else []
+            case ("prefix" | "range", value):
+                return [f"{address} {value}"] if version_of(value) == self._version else []
+            case ("addresses" | "host", _):
+                return self._groups.matches(endpoint, address)
         found = []
         for network in (each for each in self._lan.networks if each.name == endpoint.value):
             is_shared = sum(each.device == network.device for each in self._lan.networks) > 1
-            prefixes = of_version(self._version, network.prefixes) if is_shared else []
-            found.append(
-                " ".join([f'{interface} "{network.device}"', *(f"{address} {each}" for each in prefixes)])
-            )
+            behind = (*network.prefixes, *self._lan.routed_by(network))
+            sources = [f" {address} {each}" for each in of_version(self._version, behind) if is_shared]
+            found += (f'{interface} "{network.device}"{each}' for each in sources or [""])
         return found

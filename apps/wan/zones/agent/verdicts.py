@@ -2,18 +2,18 @@
 
 from collections.abc import Iterable
 from functools import cache
-from ipaddress import ip_network
 from typing import Final, NamedTuple
 
 from apps.wan.formats.dns_views import filters_of, view_of
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
-from apps.wan.formats.lan_spec import PROTOCOLS, Forward
+from apps.wan.formats.lan_spec import NTP_PORT, PROTOCOLS, Forward
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.shared.engine.addresses import of_version, version_of
-from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.shared.engine.site_prefixes import containing, supernets
 from apps.wan.zones.agent.dns_rules import DOT_PORT
 from apps.wan.zones.agent.rules import Site
 from apps.wan.zones.engine.rules import INTERNET_ONLY, ISOLATED, PEOPLE, TRUSTED, Endpoint, ZoneRule
+from nfvportal.common.inputs.groups import host_names_in
 from nfvportal.common.inputs.services import Service
 from nfvportal.datapath.linux.dns import DNS_PORT
 
@@ -60,6 +60,8 @@ class Policy:
         self._tunnels = [link.tunnel for pair in site.pairs for link in pair.links if link.tunnel]
         self._known = {LINK, *self._zones, *(each.underlay for each in self._tunnels)}
         self.is_inside = cache(lambda address: bool(containing(address, inside)))
+        self._rules = [rule for rule in site.lan.rules if rule not in site.idle]
+        self._prefixes = cache(lambda endpoint: set(site.lan.prefixes_of(endpoint)))
         self._is = cache(self._matches)
         self._listed = cache(lambda name, version: set(site.listed_prefixes(name, version)))
 
@@ -77,13 +79,15 @@ class Policy:
             return False
         if opened.protocol in ("tcp", "udp") and self._refuses_dns(opened):
             return False
-        for rule in self._lan.rules:
+        for rule in self._rules:
             if (rule.destination.kind == "gateway") == is_local and self._applies(rule, opened):
                 return rule.action == "allow"
         if has_peer:
             return False
         if is_local:
-            return not self._is_restricted(opened.client) or opened.port == 53 or opened.protocol == "icmp"
+            is_time = self._lan.serves_time and (opened.protocol, opened.port) == ("udp", NTP_PORT)
+            is_service = is_time or opened.port == DNS_PORT or opened.protocol == "icmp"
+            return is_service or not self._is_restricted(opened.client)
         return self._preset_allows(opened)
 
     def _refuses_dns(self, opened: Opened) -> bool:
@@ -126,23 +130,22 @@ class Policy:
 
     def _applies(self, rule: ZoneRule, opened: Opened) -> bool:
         for endpoint, end in ((rule.source, opened.client), (rule.destination, opened.server)):
-            if self._site.ipsec.name_at(end.address) and not self._site.ipsec.may_match(rule, endpoint):
+            if self._site.ipsec.name_at(end.address) and not self._site.ipsec.may_match(
+                rule, endpoint, self._lan
+            ):
                 return False
             is_gone = endpoint.kind == "site" and endpoint.value not in (self._lan.sites or ())
             if not self._is(Endpoint("sites") if is_gone and rule.action == "deny" else endpoint, end):
                 return False
-        return not rule.services or _is_among(rule.services, opened)
+        return not rule.services or _is_among(self._lan.services_of(rule), opened)
 
     def _matches(self, endpoint: Endpoint, end: End) -> bool:
         kind, value = endpoint
         if kind == "internet":
             return not self.is_inside(end.address) and end.interface not in self._zones
         if kind == "list":
-            host = ip_network(end.address)
-            above = (str(host.supernet(new_prefix=length)) for length in range(host.max_prefixlen + 1))
-            return self._is(Endpoint("internet"), end) and not self._listed(value, host.version).isdisjoint(
-                above
-            )
+            listed = self._listed(value, version_of(end.address))
+            return self._is(Endpoint("internet"), end) and not listed.isdisjoint(supernets(end.address))
         if kind == "peer":
             return self._site.ipsec.name_at(end.address) == value
         if kind in ("sites", "zone", "network") and self._site.ipsec.name_at(end.address):
@@ -157,11 +160,16 @@ class Policy:
         if kind == "network":
             sharing = [each for each in self._lan.networks if each.device == end.interface]
             own = (
-                of_version(version_of(end.address), each.prefixes) for each in sharing if each.name == value
+                of_version(version_of(end.address), (*each.prefixes, *self._lan.routed_by(each)))
+                for each in sharing
+                if each.name == value
             )
             return any(
                 len(sharing) == 1 or not prefixes or containing(end.address, prefixes) for prefixes in own
             )
         if kind in PEOPLE and end.interface != REMOTE_INTERFACE:
             return False
-        return kind in ("any", "gateway") or bool(containing(end.address, self._lan.prefixes_of(endpoint)))
+        names = host_names_in(self._lan.members_of(endpoint))
+        if kind in ("any", "gateway") or any(end.address in self._site.hosts.get(each, ()) for each in names):
+            return True
+        return not self._prefixes(endpoint).isdisjoint(supernets(end.address))

@@ -5,16 +5,30 @@ import re
 import zlib
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from ipaddress import ip_network
 from typing import Final, NamedTuple
 
+from apps.wan.zones.engine.schedules import Schedule, parse_schedule, schedule_text
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.groups import (
+    ADDRESSES,
+    PORTS,
+    Groups,
+    expanded,
+    host_names_in,
+    parse_host_name,
+    parse_range,
+    split_port_groups,
+)
 from nfvportal.common.inputs.services import Service, parse_services
 from nfvportal.common.inputs.values import quoted
 
 TRUSTED, INTERNET_ONLY, ISOLATED = "trusted", "internet_only", "isolated"
 ZONES: Final = {TRUSTED: "trusted", INTERNET_ONLY: "Internet only", ISOLATED: "isolated"}
-MAX_RULES, MAX_SERVICES, MAX_LISTS = 128, 16, 8
+MAX_RULES, MAX_SERVICES, MAX_LISTS = 2000, 16, 8
+# Of all groups of one policy together.
+MAX_GROUP_MEMBERS: Final = 50_000
 # The denials of the zones' presets, by the name of their chain.
 PRESET_DENIALS: Final = {
     "isolated": "an isolated network opens no connections",
@@ -27,44 +41,57 @@ PRESET_DENIALS: Final = {
     "resolver": "this network must use the gateway's resolver",
 }
 _WORDS: Final = ("any", "internet", "sites", "gateway")
-_NAMED: Final = re.compile(r"(zone|network|peer|site|list):([a-z0-9][a-z0-9._-]{0,63})")
+_NAMED: Final = re.compile(r"(zone|network|peer|site|list|addresses):([a-z0-9][a-z0-9._-]{0,63})")
 # Their remote devices. The name of a person is that of a user, in lower case.
 PEOPLE: Final = ("person", "group")
+BY_ADDRESS: Final = ("prefix", "range", "host", ADDRESSES)
 _PEOPLE: Final = re.compile(r"(person|group):([\w@.+-]{1,150})")
-_RULE: Final = re.compile(r"(allow|deny)\s+(?:from\s+)?(\S+)\s+to\s+(\S+)(.*)")
+_RULE: Final = re.compile(r"(allow|deny)\s+(?:from\s+)?(\S+)\s+to\s+(\S+)(.*?)(?:\sduring\b(.*))?")
 _WEBSITE: Final = re.compile(r"(https?://)?[\w*.-]*\.[^\W\d][\w-]+\.?(/.*)?")
-_WEBSITE_HINT: Final = "To block a website by its name, use Block websites on the site's Security tab."
+_WEBSITE_HINT: Final = (
+    "For one host, write host:NAME. To block a website, use Block websites on the site's Security tab."
+)
 _EXAMPLE: Final = "allow site:hq to network:cameras tcp:554"
 
 
 class Endpoint(NamedTuple):
     """One side of a rule.
 
-    ``kind`` is one of ``_WORDS`` or ``PEOPLE``, ``zone``, ``network``, ``site``, ``list`` or ``prefix``.
+    ``kind`` is one of ``_WORDS``, ``PEOPLE`` or ``BY_ADDRESS``, ``zone``, ``network``, ``peer``, ``site`` or ``list``.
     """
 
     kind: str
     value: str = ""
 
     def __str__(self) -> str:
-        return self.value if self.kind == "prefix" else ":".join(filter(None, self))
+        return self.value if self.kind in ("prefix", "range") else ":".join(filter(None, self))
+
+    def members(self, groups: Groups) -> tuple[str, ...]:
+        """Return its addresses and host names as those of a group; none unless it is one of ``BY_ADDRESS``."""
+        if self.kind == ADDRESSES:
+            return groups.get(str(self), ())
+        return (self.value,) if self.kind in BY_ADDRESS else ()
 
 
 @dataclass(frozen=True, slots=True)
 class ZoneRule:
-    """Allows or denies the connections that a source opens to a destination. No services: all traffic."""
+    """Allows or denies the connections that a source opens to a destination. No services: all traffic.
+
+    A group of ports is a service whose protocol is ``ports``.
+    """
 
     action: str
     source: Endpoint
     destination: Endpoint
     services: tuple[Service, ...] = ()
     comment: str = ""
+    schedule: Schedule = ()
 
     def __str__(self) -> str:
         comment = ["#", self.comment] if self.comment else []
-        return " ".join(
-            map(str, (self.action, self.source, "to", self.destination, *self.services, *comment))
-        )
+        times = ["during", schedule_text(self.schedule)] if self.schedule else []
+        words = (self.action, self.source, "to", self.destination, *self.services, *times, *comment)
+        return " ".join(map(str, words))
 
     to_json = __str__
 
@@ -77,6 +104,22 @@ class ZoneRule:
         """Return the networks, sites, lists, people or groups that it refers to."""
         return {each.value for each in (self.source, self.destination) if each.kind == kind}
 
+    @property
+    def references(self) -> set[str]:
+        """Its groups of addresses and ports."""
+        ports = (str(each) for each in self.services if each.protocol == PORTS)
+        return {*ports, *(f"{ADDRESSES}:{name}" for name in self.names(ADDRESSES))}
+
+    def services_in(self, groups: Groups) -> tuple[Service, ...]:
+        """Return its services, with the members of each group in its place."""
+        return tuple(Service(*each.split(":")) for each in expanded(map(str, self.services), groups))
+
+    def host_names(self, groups: Groups) -> set[str]:
+        """Return the names whose addresses it needs."""
+        return {
+            name for end in (self.source, self.destination) for name in host_names_in(end.members(groups))
+        }
+
 
 def parse_rule(field: str, value: object) -> ZoneRule:
     """Return the rule of a line.
@@ -86,7 +129,7 @@ def parse_rule(field: str, value: object) -> ZoneRule:
     """
     text, _, comment = value.partition("#") if isinstance(value, str) else ("", "", "")
     if not (found := _RULE.fullmatch(text.strip().lower())):
-        limit = f"must be `allow|deny SOURCE to DESTINATION [SERVICES]`, like `{_EXAMPLE}`"
+        limit = f"must be `allow|deny SOURCE to DESTINATION [SERVICES] [during TIMES]`, like `{_EXAMPLE}`"
         raise InvalidInputError(field, f"{quoted(value)} {limit}")
     source, destination = _endpoint(field, found[2]), _endpoint(field, found[3])
     if source.kind == "gateway":
@@ -95,10 +138,14 @@ def parse_rule(field: str, value: object) -> ZoneRule:
         )
     if source.kind == destination.kind == "list":
         raise InvalidInputError(field, "only one end can be a list: both would be on the Internet")
-    services = parse_services(field, found[4], MAX_SERVICES)
+    plain, groups = split_port_groups(found[4])
+    services = (*parse_services(field, plain, MAX_SERVICES), *(Service(*each.split(":")) for each in groups))
+    if len(services) > MAX_SERVICES:
+        raise InvalidInputError(field, f"must have at most {MAX_SERVICES} services")
+    schedule = () if found[5] is None else parse_schedule(field, found[5])
     if len(comment := " ".join(comment.split())) > 200 or not comment.isprintable():
         raise InvalidInputError(field, "a comment must have at most 200 printable characters")
-    return ZoneRule(found[1], source, destination, services, comment)
+    return ZoneRule(found[1], source, destination, services, comment, schedule)
 
 
 def rule_key(text: str) -> str:
@@ -113,7 +160,12 @@ def is_comment(line: object) -> bool:
 
 def rules_of(lines: Iterable[str]) -> tuple[ZoneRule, ...]:
     """Return the rules of a stored policy."""
-    return tuple(parse_rule("rules", line) for line in lines if not is_comment(line))
+    return tuple(_stored_rule(line) for line in lines if not is_comment(line))
+
+
+@lru_cache(maxsize=4 * MAX_RULES)  # one page reads a policy many times
+def _stored_rule(line: str) -> ZoneRule:
+    return parse_rule("rules", line)
 
 
 def _endpoint(field: str, text: str) -> Endpoint:
@@ -126,10 +178,14 @@ def _endpoint(field: str, text: str) -> Endpoint:
     with contextlib.suppress(ValueError):
         if "%" not in text:
             return Endpoint("prefix", str(ip_network(text)))
+    if text.startswith("host:"):
+        return Endpoint("host", parse_host_name(field, text.removeprefix("host:")))
+    if addresses := parse_range(text):
+        return Endpoint("range", addresses)
     choices = (
         f"{', '.join(_WORDS)}, zone:NAME, network:NAME, peer:NAME, site:NAME, list:NAME, "
-        "person:NAME, group:NAME, "
-        "an address, or a prefix without host bits"
+        "person:NAME, group:NAME, addresses:NAME, host:NAME, "
+        "an address, a range, or a prefix without host bits"
     )
     hint = f". {_WEBSITE_HINT}" if _WEBSITE.fullmatch(text[:256]) else ""
     raise InvalidInputError(field, f"{quoted(text)} must be {choices}{hint}")

@@ -9,8 +9,13 @@ from django.template.defaultfilters import pluralize
 from django.utils import timezone
 
 from apps.wan.history.portal.models import BlockedName, DeniedConnection, LanHost
+from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.lan.portal.selectors import LanStatus
-from apps.wan.zones.engine.rules import PRESET_DENIALS, rule_key, rules_of
+from apps.wan.lan.portal.specs import groups_of
+from apps.wan.shared.engine.site_prefixes import is_default_route
+from apps.wan.shared.portal.ownership import home_prefixes
+from apps.wan.zones.engine.rules import PRESET_DENIALS, ZoneRule, rule_key, rules_of
+from apps.wan.zones.engine.shadows import Layout, shadows
 from nfvportal.plugins import Cell, Drop, Finding, Period
 from nfvportal.portal.accounts.access import AnyUser, Role, has_role
 from nfvportal.portal.inventory.models import Device, Site
@@ -27,7 +32,9 @@ def of_host(addresses: Sequence[str]) -> Q:
 def rule_hits(status: LanStatus) -> list[dict[str, Any]]:
     """Return the hits of a gateway's rules in their order, and then those of the zones' presets."""
     policy = status.settings.zone_policy
-    numbered = [(at, rule.text) for at, rule in enumerate(rules_of(policy.rules if policy else ()), 1)]
+    rules = rules_of(policy.rules if policy else ())
+    numbered = [(at, rule.text) for at, rule in enumerate(rules, 1)]
+    hidden: dict[int | None, int] = {at + 1: by + 1 for at, by in _shadows(rules, status).items()}
     hits, rows = dict(status.report.rule_hits), []
     # Most sites never meet those of the resolver, or of an IPsec peer.
     unused = {name for name in ("peer", "names", "resolver") if rule_key(PRESET_DENIALS[name]) not in hits}
@@ -36,8 +43,20 @@ def rule_hits(status: LanStatus) -> list[dict[str, Any]]:
     presets = [(None, text) for name, text in PRESET_DENIALS.items() if name not in unused]
     for number, text in (*numbered, *presets):
         count, last_s = hits.pop(rule_key(text), (0, None))  # of equal rules, only the first is ever reached
-        rows.append({"number": number, "rule": text, "hit_count": count, "last_hit_at_s": last_s})
+        row = {"number": number, "rule": text, "hit_count": count, "last_hit_at_s": last_s}
+        rows.append(row | {"hidden_by": hidden.get(number)})
     return rows
+
+
+def _shadows(rules: Sequence[ZoneRule], status: LanStatus) -> dict[int, int]:
+    if len(rules) < 2:
+        return {}
+    gateway = status.gateway
+    peers = [prefix for each in gateway.ipsec_peers.all() for prefix in each.prefixes]
+    remote = (one for each in gateway.pairs_a.values_list("remote_prefixes", flat=True) for one in each)
+    known = [each for each in (*home_prefixes(gateway.site_id), *remote) if not is_default_route(each)]
+    networks = {row.name: (row.zone, row.prefixes) for row in status.networks}
+    return shadows(rules, Layout(networks, [*PRIVATE, *known, *peers], peers, groups_of(rules)))
 
 
 def age_text(at_s: float) -> str:

@@ -105,7 +105,9 @@ def edits_apply(
 
 def effect_names(applied: Applied) -> list[str]:
     """Return the ``Section.effects`` of the changed sections."""
-    names = set()
+    changed = {record.section for record in applied.records}
+    kinds = map(resolve_name, registry().config_sections.values())
+    names = {kind.effects for kind in kinds if changed.intersection(kind.effect_sections)}
     for record in applied.records:
         kind = resolve_name(registry().config_sections[record.section])
         if not kind.effect_fields or any(

@@ -1,4 +1,4 @@
-"""REST of block lists and their versions."""
+"""REST of block lists and their versions, and of groups."""
 
 from collections.abc import Mapping
 from typing import Any, cast
@@ -15,8 +15,8 @@ from rest_framework.response import Response
 
 from nfvportal.common.inputs.text import check_size
 from nfvportal.portal.jobs.api.serializers import JobSerializer
-from nfvportal.portal.lists import services
-from nfvportal.portal.lists.models import BlockList, ListVersion
+from nfvportal.portal.lists import groups, services
+from nfvportal.portal.lists.models import BlockList, ListVersion, RuleGroup
 from nfvportal.portal.lists.selectors import version_list
 from nfvportal.portal.web.rest.permissions import AdminOnly, ViewerReadsAdminWrites
 from nfvportal.portal.web.rest.strict import StrictModelSerializer, StrictSerializer
@@ -51,6 +51,33 @@ class ListUploadSerializer(StrictSerializer):
 
     list = serializers.SlugRelatedField(slug_field="name", queryset=BlockList.objects.all())
     file = serializers.FileField()
+
+
+class RuleGroupSerializer(StrictModelSerializer):
+    """Addresses or ports that rules refer to by one name."""
+
+    class Meta:
+        model = RuleGroup
+        fields = ("id", *groups.FIELDS)
+
+
+class RuleGroupViewSet(EditViewSet):
+    """Groups of addresses and of ports."""
+
+    serializer_class = RuleGroupSerializer
+    permission_classes = (ViewerReadsAdminWrites,)
+
+    def get_queryset(self) -> QuerySet[RuleGroup]:
+        """Return all groups."""
+        return RuleGroup.objects.all()
+
+    def save_fields(self, entity: RuleGroup, fields: Mapping[str, Any]) -> RuleGroup:
+        """Save through the service."""
+        return groups.group_save(row=entity, fields=fields, actor=self.request.user)
+
+    def delete_entity(self, entity: RuleGroup) -> None:
+        """Delete through the service."""
+        groups.group_delete(row=entity, actor=self.request.user)
 
 
 class BlockListViewSet(EditViewSet):

@@ -45,6 +45,24 @@ class ListField(TextField):
         return list_items(super().clean(value))
 
 
+class LinesField(TextField):
+    """A list with an item on each line."""
+
+    widget = forms.Textarea({"rows": 12, "spellcheck": "false"})
+
+    def prepare_value(self, value: Any) -> Any:
+        """Return a list as text."""
+        return "\n".join(value) if isinstance(value, list) else value
+
+    def clean(self, value: Any) -> list[str]:
+        """Return the lines that are not empty."""
+        return [line.strip() for line in super().clean(value).splitlines() if line.strip()]
+
+    def has_changed(self, initial: Any, data: Any) -> bool:
+        """Compare the lines: browsers send other line ends."""
+        return data is not None and list(initial or ()) != self.clean(data)
+
+
 class PercentField(TextField):
     """A ratio, shown and typed as a percentage."""
 

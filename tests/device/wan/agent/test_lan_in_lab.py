@@ -199,7 +199,7 @@ def test_no_rule_cuts_a_tunnel_whose_first_tracked_packet_came_from_the_headquar
     run(*inside("a-gw", sys.executable, "-c", REVERSE_TUNNELS))
     wan.configure(None, lan=lan(rules=["deny any to gateway"]))
     wait_connects("host", "b-gw", HUB)
-    assert HEADQUARTERS not in on("a-gw", "nft list set ip nfvportal_wan_zones rule1_log")
+    assert HEADQUARTERS not in on("a-gw", "nft list set ip nfvportal_wan_zones denied1")
 
 
 def lease_of(mac, name=""):

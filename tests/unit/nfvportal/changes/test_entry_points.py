@@ -80,7 +80,10 @@ FEWEST = {
         "arguments": {"chain": "c"},
     },
     "block_lists": {"name": "added"},
+    "rule_groups": {"name": "added", "entries": ["10.11.1.7"]},
     "users": {"name": "added"},
+    "wan.public_addresses": {**AT_SHOP, "address": "192.0.2.77", "uplink": "wan1"},
+    "wan.static_routes": {**AT_SHOP, "prefix": "10.77.0.0/24", "via": "10.11.1.2"},
     "wan.networks": {**AT_SHOP, "name": "added", "interface": "lan1", "address": "10.11.2.1/24"},
     "wan.uplinks": {**AT_SHOP, "interface": "wan2", "capacity_bps": "10M"},
     "wan.wan_settings": AT_SHOP,
@@ -136,6 +139,7 @@ REMOTE_NETWORK = {"name": "remote", "interface": "nfvremote", "address": "10.240
 NEEDED = {
     "wan.port_forwards": {"wan.site_pairs": [PAIR]},
     "wan.dynamic_dns": {"wan.site_pairs": [PAIR]},
+    "wan.public_addresses": {"wan.site_pairs": [PAIR]},
     "wan.remote_access": {"wan.networks": [{**AT_SHOP, **REMOTE_NETWORK, "has_dhcp": False}]},
 }
 # What is typed differently into a section's form.

@@ -31,13 +31,15 @@ from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.services import Subnet, pair_fields_save, pair_save
 from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess
 from apps.wan.remote.portal.services import access_save, group_save
-from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
+from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting, StaticRoute
 from apps.wan.routing.portal.services import neighbour_save, routing_save
+from apps.wan.routing.portal.static_routes import route_save
 from apps.wan.standby.portal.models import Standby
 from apps.wan.standby.portal.services import standby_add
 from nfvportal.portal.inventory.models import Device, Link, Site
 from nfvportal.portal.inventory.services import entity_save
-from nfvportal.portal.lists.models import BlockList
+from nfvportal.portal.lists import groups
+from nfvportal.portal.lists.models import BlockList, RuleGroup
 from nfvportal.portal.lists.services import list_save
 from tests.support import certificates_of_peers
 from tests.support.chains import box_make, deployed, type_body
@@ -229,6 +231,10 @@ def lan_fill(actor):
         "login": "lyon",
         "password": "of-the-provider",
     }
+    uplink = gateway.uplinks.first().interface.name
+    add(lan.PublicAddress, address="192.0.2.77", uplink=uplink, host="10.7.20.9", open_ports="tcp:443")
+    route = {"prefix": "10.77.0.0/24", "via": "10.7.20.2", "is_offered": True}
+    route_save(row=StaticRoute(gateway=gateway), fields=route, actor=actor)
     dynamic_dns_save(row=DynamicDns(gateway=gateway), fields=name, actor=actor)
     gateway = first.gateway_b
     add(lan.LanSettings, has_resolver=False, name_servers=["10.2.0.53"], counts_usage=False)
@@ -274,6 +280,8 @@ def chains_fill(actor):
         {"name": "abroad", "kind": "addresses", "countries": ["AQ"]},
     ):
         list_save(row=BlockList(), fields=fields, actor=actor)
+    ports = {"name": "spare", "kind": "ports", "entries": ["tcp:443 # Web"]}
+    groups.group_save(row=RuleGroup(), fields=ports, actor=actor)
     for chain in ("*", "secure"):
         fields = {"sid": 2012647, "action": "disabled", "chain": chain, "note": "Dropbox"}
         override_save(row=SignatureOverride(), fields=fields, actor=actor)

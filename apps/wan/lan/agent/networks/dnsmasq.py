@@ -10,6 +10,7 @@ from apps.wan.formats.lan_spec import MAX_HOSTS, LanSpec, Network
 from apps.wan.lan.engine.dhcp_options import (
     BOOT_FILE,
     DNS_SERVER,
+    NTP_SERVER,
     ROUTER,
     ROUTES,
     TEXT,
@@ -103,6 +104,8 @@ def _network_lines(tag: str, network: Network, lan: LanSpec, advertised: str) ->
         yield f"domain={network.name}.{dns.domain},{own.network}"
     servers = [_ip(each) for each in network.addresses] if dns.has_resolver else dns.servers
     defaults = {ROUTER: str(own.ip), DNS_SERVER: ",".join(of_version(4, servers))}
+    if lan.serves_time:
+        defaults[NTP_SERVER] = str(own.ip)
     yield from _option_lines(tag, defaults | option_values(dhcp.options))
     if network.address6:
         yield f"dhcp-range=set:{tag},{ip_interface(network.address6).network[0]},ra-only,64,1h"

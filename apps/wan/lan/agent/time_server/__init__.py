@@ -1,0 +1,1 @@
+"""NTP for the hosts of a site."""

@@ -1,0 +1,63 @@
+"""The zone policies and port forwards that name groups of addresses or ports."""
+
+from collections.abc import Collection, Iterator
+from functools import partial
+from typing import Final
+
+from django.db.models import Q
+
+from apps.wan.formats.lan_spec import HEADQUARTERS
+from apps.wan.forwards.portal.checks import forward_groups_check
+from apps.wan.forwards.portal.services import forwards_check
+from apps.wan.lan.portal.models import PortForward, ZonePolicy
+from apps.wan.zones.engine.rules import MAX_GROUP_MEMBERS, ZoneRule, rules_of
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.inputs.groups import MAX_HOST_NAMES
+from nfvportal.plugins import GroupUse
+from nfvportal.portal.config.section import object_url
+from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.lists.groups import groups_required
+
+_LIKELY: Final = "addresses:|ports:"
+
+
+def policy_groups_check(rules: Collection[ZoneRule]) -> None:
+    """Raise ``InvalidInputError`` unless the groups of some rules exist, and fit a gateway together."""
+    groups = groups_required("rules", {each for rule in rules for each in rule.references})
+    if sum(map(len, groups.values())) > MAX_GROUP_MEMBERS:
+        raise InvalidInputError(
+            "rules", f"its groups can have at most {MAX_GROUP_MEMBERS:,} members together"
+        )
+    if len({name for rule in rules for name in rule.host_names(groups)}) > MAX_HOST_NAMES:
+        raise InvalidInputError(
+            "rules", f"can have at most {MAX_HOST_NAMES} host names, with those of its groups"
+        )
+
+
+def group_uses() -> Iterator[GroupUse]:
+    """Yield each, with the gateways that have its groups."""
+    for policy in ZonePolicy.objects.filter(rules__iregex=_LIKELY):
+        rules, url = rules_of(policy.rules), object_url("wan.zone_policies", policy.pk)
+        references = {each for rule in rules for each in rule.references}
+        gateways = _with_standbys(list(policy.users.values_list("gateway", flat=True)))
+        yield GroupUse(
+            f"the zone policy {policy}", url, references, gateways, partial(policy_groups_check, rules)
+        )
+    forwards = PortForward.objects.filter(Q(ports__iregex=_LIKELY) | Q(sources__iregex=_LIKELY))
+    for row in forwards.select_related("gateway__site"):
+        hubs = row.gateway.pairs_a.values_list("gateway_b", flat=True) if row.via == HEADQUARTERS else ()
+        title, url = f"the port forward {row} of {row.gateway.site}", object_url("wan.port_forwards", row.pk)
+        gateways = _with_standbys([row.gateway_id, *hubs])
+        yield GroupUse(title, url, row.references, gateways, partial(_forward_check, row))
+
+
+def _with_standbys(gateway_ids: list[int]) -> list[int]:
+    return [
+        *gateway_ids,
+        *Device.objects.filter(stands_by__gateway__in=gateway_ids).values_list("pk", flat=True),
+    ]
+
+
+def _forward_check(row: PortForward) -> None:
+    forward_groups_check(row)
+    forwards_check(row.gateway, row)
