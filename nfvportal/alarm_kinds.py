@@ -104,6 +104,14 @@ ALARMS = {
         description="A stored maintenance window suppresses nothing, usually because the server does not know "
         "its time zone. Correct or delete it.",
     ),
+    "notices.logs_not_delivered": AlarmKind(
+        "Logs not delivered",
+        "warning",
+        300,
+        0,
+        "/log-servers/",
+        description="The portal cannot send audit entries and events to the log server. They wait until it can.",
+    ),
     "lists.not_updated": AlarmKind(
         "Block list not updated",
         "warning",

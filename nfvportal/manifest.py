@@ -147,6 +147,7 @@ TASKS = (
         UserRole.ADMIN,
     ),
     Task("Add a group of addresses or ports", "/lists/groups/", "alias object firewall rule", UserRole.ADMIN),
+    Task("Send logs to a server", "/log-servers/", "syslog SIEM IPFIX NetFlow export", UserRole.ADMIN),
     Task("Import from NetBox", "/config/netbox/", "sync inventory sites devices", UserRole.ADMIN),
 )
 
@@ -193,7 +194,7 @@ MANIFEST = AppManifest(
     config_groups={
         "Inventory": ["sites", "devices", "interfaces", "links"],
         "Firewall and security": ["rule_groups", "block_lists"],
-        "Alarms and automation": ["maintenance_windows", "automation_rules"],
+        "Alarms and automation": ["maintenance_windows", "automation_rules", "log_servers"],
     },
     config_sections={
         "sites": "nfvportal.portal.config.inventory_sections:Sites",
@@ -203,6 +204,7 @@ MANIFEST = AppManifest(
         "rule_groups": "nfvportal.portal.lists.section:RuleGroups",
         "block_lists": "nfvportal.portal.lists.section:BlockLists",
         "recipients": "nfvportal.portal.config.notification_sections:Recipients",
+        "log_servers": "nfvportal.portal.config.notification_sections:LogServers",
         "maintenance_windows": "nfvportal.portal.config.notification_sections:MaintenanceWindows",
         "netbox_sources": "nfvportal.portal.config.netbox.section:Sources",
         "automation_rules": "nfvportal.portal.automation.section:Rules",
@@ -300,6 +302,13 @@ MANIFEST = AppManifest(
             "notices",
             "send notifications, and retry those that failed",
             when="nfvportal.portal.notices.tasks:sweep_work",
+        ),
+        Periodic(
+            "notices.export_logs",
+            5,
+            "notices",
+            "send audit entries and events to the log server",
+            when="nfvportal.portal.notices.tasks:export_logs_work",
         ),
         Periodic("notices.check", 60, "notices", "check that stored windows and recipients can be used"),
         Periodic("alarms.retention", 3600, "telemetry", "delete old closed alarms"),
@@ -430,6 +439,7 @@ MANIFEST = AppManifest(
                 "netbox.Source",
                 "automation.Rule",
                 "notices.Recipient",
+                "notices.LogServer",
                 "accounts.SiteLimit",
                 "account.EmailAddress",
                 "account.EmailConfirmation",

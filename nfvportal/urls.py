@@ -7,6 +7,7 @@ from django.views.generic import RedirectView
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.views import admin_login
 from nfvportal.portal.fleet.views import agent_archive_file, agent_signature_file, join_script
+from nfvportal.portal.notices.views import log_servers
 from nfvportal.portal.overview.search_api import SearchView
 from nfvportal.portal.overview.timeline_views import TimelineView
 from nfvportal.portal.web.rest.problems import not_found
@@ -49,6 +50,7 @@ urlpatterns = [
     path("join/<str:code>", join_script),
     path("jobs/", include("nfvportal.portal.jobs.urls")),
     path("lists/", include("nfvportal.portal.lists.urls")),
+    path("log-servers/", log_servers, name="log-servers"),
     path("manual/", include("nfvportal.portal.web.manual.urls")),
     *(path(f"{app.name}/", include(app.pages)) for app in registry().apps.values() if app.pages),
     path("admin/login/", admin_login),

@@ -46,6 +46,7 @@ FEATURES = {
     "standby": ["agent"],
     "remote": ["agent"],
     "dynamic_dns": ["agent"],
+    "export": ["agent"],
     "direct": ["engine", "agent"],
     "pairs": ["engine", "agent", "settings"],
     "diagnostics": ["engine", "agent"],

@@ -84,14 +84,15 @@ VM_TOOLS = {
     "mke2fs": ("e2fsprogs", "no image is built"),
     "apt-ftparchive": ("apt-utils", "no image is built"),
 }
-# Program -> Debian package. They are unpacked into the virtual environment: Debian 12 has Suricata only in its
+# Program -> Debian packages. They are unpacked into the virtual environment: Debian 12 has Suricata only in its
 # backports, and installing it would change the system's package sources and start a service.
-# chrony would replace the system's own time service.
+# chrony and rsyslog would take over the system's own time and log.
 UNPACKED_TOOLS = {
     "suricata": "suricata",
     "ndpiReader": "libndpi-bin",
     "chronyd": "chrony",
     "chronyc": "chrony",
+    "rsyslogd": "rsyslog rsyslog-gnutls",
 }
 # Package -> those that it needs here, but does not depend on.
 PLUGINS = {
@@ -307,7 +308,7 @@ def unpacked_tools_ensure() -> None:
         return
     root = VENV / "unpacked"
     try:
-        packages_unpack(sorted(set(missing.values())), root)
+        packages_unpack(sorted({each for packages in missing.values() for each in packages.split()}), root)
     except (SetupError, OSError, subprocess.CalledProcessError) as error:
         print(f"  {error}\n  Continuing: the tests of {' and '.join(missing)} are skipped.")
         return

@@ -1,6 +1,7 @@
 """A private CA, and the certificates that it issues to both ends of an IPsec tunnel."""
 
 from datetime import UTC, datetime, timedelta
+from ipaddress import ip_address
 from typing import NamedTuple
 
 from cryptography import x509
@@ -22,7 +23,8 @@ class Authority:
     def issue(self, host, key=None):
         """Return a certificate for ``O=Example, CN=HOST``, with the host as its alternative name."""
         key = key or ec.generate_private_key(ec.SECP256R1())
-        certificate = self._signed(_subject(host), key, x509.SubjectAlternativeName([x509.DNSName(host)]))
+        name = x509.IPAddress(ip_address(host)) if host[-1].isdigit() and "." in host else x509.DNSName(host)
+        certificate = self._signed(_subject(host), key, x509.SubjectAlternativeName([name]))
         text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
         return Issued(certificate, text.strip())
 

@@ -33,6 +33,7 @@ from apps.chains.agent.shared.runs import Device
 from apps.chains.agent.shared.saved_tables import tables_save, tables_take
 from apps.chains.engine.plane.shim import ETHER_TYPE, PROTOCOL_VERSION, Malformed, shim_decode
 from apps.chains.formats.device_spec import FABRIC_MTU
+from nfvportal.agent.log_spool import LogSpool
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.mapped_files import release_startup_memory
 from nfvportal.datapath.linux.realtime import use_precedence
@@ -75,7 +76,9 @@ class Forwarder:
         # From the end of one agent until the next one sends a spec, which shows that it renews the lease.
         self._is_alone = False
         self._poller, self._device = Poller(), Device(name)
-        self._plane = PLANES[kind](PlaneContext(self._device, self._poller, self._emit, self._take_stray))
+        self._plane = PLANES[kind](
+            PlaneContext(self._device, self._poller, self._emit, self._take_stray, LogSpool(folder).append)
+        )
         self._fabric: PacketSocket | None = None
         self._neighbours = Neighbours()
         self._applied: dict[str, Any] | None = None

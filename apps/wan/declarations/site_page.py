@@ -32,6 +32,7 @@ SITE_PARTS: Final = (
     _part("Security", "firewall.portal.views:inbound", 435),
     _part("Security", "firewall.portal.views:forwards", 440),
     _part("Security", "firewall.portal.views:helpers", 450),
+    _part("Security", "export.portal.views:panels", 460),
     _part("Traffic", "internet.portal.views:classes", 503),
     _part("Traffic", "pairs.portal.pair_choice:choice", 505),
     _part("Traffic", "qos.portal.views:qos", 510),

@@ -52,6 +52,7 @@ from nfvportal.common.inputs.records import (
     word,
     write_record,
 )
+from nfvportal.common.syslog import Receiver
 
 MAX_PAIRS: Final = 1024
 MAX_NEIGHBOURS: Final = 8
@@ -188,6 +189,8 @@ class GatewaySettings(InternetOptions, UplinkOptions):
     listeners: Annotated[tuple[Listener, ...], items(record(Listener), 0, 2), OMIT] = ()
     dynamic_name: Annotated[DynamicName | None, record(DynamicName), OMIT] = None
     direct: Annotated[DirectSpec, record(DirectSpec), OMIT] = NO_DIRECT
+    log_server: Annotated[Receiver | None, record(Receiver), OMIT] = None
+    flow_collector: Annotated[Receiver | None, record(Receiver), OMIT] = None
 
     @property
     def open_ports(self) -> list[int]:

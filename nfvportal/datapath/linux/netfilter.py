@@ -28,6 +28,7 @@ NETLINK_NETFILTER, NETLINK_NO_ENOBUFS, NESTED = 12, 5, 0x8000
 BATCH_BEGIN, BATCH_END, SUBSYSTEM_NFTABLES = 16, 17, 10
 LOG_PACKET, LOG_CONFIG = 0x400, 0x401
 CONFIG_COMMAND, CONFIG_MODE, CONFIG_THRESHOLD, COMMAND_BIND, COPY_PACKET = 1, 2, 5, 1, 2
+CONFIG_FLAGS, FLAG_SEQUENCE, PACKET_SEQUENCE = 6, 1, 12
 PACKET_INDEV, PACKET_OUTDEV, PACKET_PAYLOAD, PACKET_PREFIX = 4, 5, 9, 10
 NEW_ELEMENT, DELETE_ELEMENT = 0xA0C, 0xA0E
 TABLE_NAME, SET_NAME, ELEMENTS, LIST_ITEM, ELEMENT_KEY, ELEMENT_DATA, DATA_VALUE = 1, 2, 3, 1, 1, 2, 1
@@ -39,12 +40,16 @@ _HEADER: Final = struct.Struct("!BxH")
 
 
 class LoggedPacket(NamedTuple):
-    """The headers of a packet, the prefix of the rule that logged it, and the numbers of its interfaces."""
+    """The headers of a packet, the prefix of the rule that logged it, and the numbers of its interfaces.
+
+    ``number`` counts the packets of its socket, including those that a full buffer has lost.
+    """
 
     data: bytes
     prefix: str
     arrived_by: int
     leaves_by: int
+    number: int = 0
 
 
 def netfilter_socket() -> socket.socket:
@@ -63,6 +68,7 @@ def log_socket(group: int, copied_bytes: int = HEADERS_BYTES) -> socket.socket:
         pack_attribute(CONFIG_COMMAND, bytes([COMMAND_BIND]))
         + pack_attribute(CONFIG_MODE, struct.pack("!IBx", copied_bytes, COPY_PACKET))
         + pack_attribute(CONFIG_THRESHOLD, struct.pack("!I", 1))
+        + pack_attribute(CONFIG_FLAGS, struct.pack("!H", FLAG_SEQUENCE))
     )
     try:
         opened.setsockopt(SOL_NETLINK, NETLINK_NO_ENOBUFS, 1)
@@ -84,6 +90,7 @@ def logged_packets(opened: socket.socket, most: int) -> Iterator[LoggedPacket]:
                 found.get(PACKET_PREFIX, b"").rstrip(b"\0").decode(errors="replace"),
                 int.from_bytes(found.get(PACKET_INDEV, b"")),
                 int.from_bytes(found.get(PACKET_OUTDEV, b"")),
+                int.from_bytes(found.get(PACKET_SEQUENCE, b"")),
             )
 
 

@@ -92,13 +92,19 @@ def element_count(table: str, name: str) -> int:
 
 def counted_bytes(table: str, name: str) -> dict[str, int]:
     """Return address -> byte counter, of the IPv4 and IPv6 sets of this name."""
-    counters = _element_counters(table, name, COUNTER_BYTES)
-    return {socket.inet_ntop(family, key): value for family, key, value in counters}
+    return {
+        socket.inet_ntop(family, key): counts[1] for family, key, counts in _element_counters(table, name)
+    }
 
 
 def counted_packets(table: str, name: str) -> dict[bytes, int]:
     """Return key -> packet counter, of the same sets. Each field of a key is padded to a multiple of four bytes."""
-    return {key: value for _, key, value in _element_counters(table, name, COUNTER_PACKETS)}
+    return {key: counts[0] for _, key, counts in _element_counters(table, name)}
+
+
+def counted_traffic(table: str, name: str) -> dict[bytes, tuple[int, int]]:
+    """Return key -> packets and bytes, of the same sets."""
+    return {key: counts for _, key, counts in _element_counters(table, name)}
 
 
 def named_counters(table: str) -> Counter[str]:
@@ -112,14 +118,19 @@ def named_counters(table: str) -> Counter[str]:
     return packets
 
 
-def _element_counters(table: str, name: str, unit: int) -> Iterator[tuple[int, bytes, int]]:
+def _element_counters(table: str, name: str) -> Iterator[tuple[int, bytes, tuple[int, int]]]:
     with netfilter_socket() as opened:
         for family in (socket.AF_INET, socket.AF_INET6):
             for element in dump_elements(opened, family, table, name):
                 found = dict(iter_attributes(element))
                 ((_, key),) = iter_attributes(found[ELEMENT_KEY])
                 counter = dict(iter_attributes(found[ELEMENT_EXPRESSION]))[EXPRESSION_DATA]
-                yield family, key, int.from_bytes(dict(iter_attributes(counter))[unit])
+                counts = dict(iter_attributes(counter))
+                yield (
+                    family,
+                    key,
+                    (int.from_bytes(counts[COUNTER_PACKETS]), int.from_bytes(counts[COUNTER_BYTES])),
+                )
 
 
 def _contents(opened: socket.socket, family: int, table: str, volatile: Collection[str]) -> Iterator[object]:

@@ -10,8 +10,13 @@ from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.inventory.selectors import site_list, site_tags
-from nfvportal.portal.notices.api.serializers import RecipientSerializer, SilenceSerializer
-from nfvportal.portal.notices.models import Recipient, Silence
+from nfvportal.portal.notices.api.serializers import (
+    LogServerSerializer,
+    RecipientSerializer,
+    SilenceSerializer,
+)
+from nfvportal.portal.notices.log_servers import log_server_delete, log_server_save
+from nfvportal.portal.notices.models import LogServer, Recipient, Silence
 from nfvportal.portal.notices.services import address_set, entity_delete, recipient_save, silence_save
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
@@ -133,3 +138,29 @@ def _kinds_field() -> forms.Field:
             for name in sorted({*apps, *(name for name, kind in KINDS.items() if kind.is_raised)})
         }
     )
+
+
+class LogServers(Section):
+    """The syslog server that takes drops, alerts, audit entries and events, and the IPFIX collector."""
+
+    serializer = LogServerSerializer
+    manual = "logs.md"
+    loses = "undelivered records"
+
+    def rows(self) -> QuerySet[LogServer]:
+        """Return both."""
+        return LogServer.objects.all()
+
+    def save(self, row: LogServer | None, fields: Data) -> LogServer:
+        """Create or change a server."""
+        return log_server_save(row=row or LogServer(), fields=fields, actor=self.actor)
+
+    def delete(self, row: LogServer) -> None:
+        """Delete a server."""
+        log_server_delete(row=row, actor=self.actor)
+
+    def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
+        """Return a large input for the certificate."""
+        return {
+            "ca_certificate": widgets.TextField(widget=forms.Textarea({"rows": 6, "spellcheck": "false"}))
+        }

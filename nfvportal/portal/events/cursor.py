@@ -1,4 +1,4 @@
-"""Follows the event log without missing an event.
+"""Follows the event log, or the audit log, without missing an entry.
 
 An ID is assigned at the insert but becomes visible at the commit, so event 7 can appear after event 8. A cursor
 therefore holds the highest ID that was read, and the recent gaps below it.
@@ -8,15 +8,16 @@ import re
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Final, Generic, NamedTuple, TypeVar
 
-from django.db.models import Q, QuerySet
+from django.db.models import Model, Q, QuerySet
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.events.models import Event
 
 # A gap that is older than this was a rollback or a deletion.
 GAP_TIMEOUT_S: Final = 600
+Row = TypeVar("Row", bound=Model)
 MAX_GAPS: Final = 100
 MAX_SCANNED: Final = 5000
 _CURSOR: Final = re.compile(rf"\d{{1,18}}(_\d{{1,18}}-\d{{1,18}}-\d{{1,18}}){{0,{MAX_GAPS}}}", re.ASCII)
@@ -31,21 +32,40 @@ class Gap(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class EventPage:
+class EventPage(Generic[Row]):
     """Events in order of ID, and the cursor to continue with."""
 
-    events: Sequence[Event]
+    events: Sequence[Row]
     cursor: str
     has_more: bool
 
 
-def events_after(cursor: str, wanted: QuerySet[Event], limit: int) -> EventPage:
-    """Return the next events among ``wanted``. An empty cursor starts now, and ``0`` at the oldest event."""
+def cursor_at_end(table: type[Model]) -> str:
+    """Return the cursor that starts now."""
+    return str(table._default_manager.order_by("-pk").values_list("pk", flat=True).first() or 0)
+
+
+def pruned_count(cursor: str) -> int:
+    """Return how many events after a cursor have been deleted for their age."""
+    highest, oldest = _parse(cursor)[0], Event.objects.order_by("pk").values_list("pk", flat=True).first()
+    return max(oldest - highest - 1, 0) if highest and oldest else 0
+
+
+def events_after(
+    cursor: str, wanted: QuerySet[Row], limit: int, stored_at: str = "created_at"
+) -> EventPage[Row]:
+    """Return the next events among ``wanted``. An empty cursor starts now, and ``0`` at the oldest event.
+
+    Args:
+        stored_at: the column with the time of the insert.
+    """
     if not cursor:
-        return EventPage([], str(Event.objects.values_list("pk", flat=True).first() or 0), False)
+        return EventPage([], cursor_at_end(wanted.model), False)
     highest, gaps = _parse(cursor)
     unread = Q(("pk__gt", highest), *(("pk__range", (gap.first, gap.last)) for gap in gaps), _connector=Q.OR)
-    scanned = dict(Event.objects.filter(unread).order_by("pk").values_list("pk", "created_at")[:MAX_SCANNED])
+    scanned = dict(
+        wanted.model._default_manager.filter(unread).order_by("pk").values_list("pk", stored_at)[:MAX_SCANNED]
+    )
     events = list(wanted.filter(pk__in=scanned).order_by("pk")[:limit])
     is_full = len(events) == limit
     read = [pk for pk in scanned if not is_full or pk <= events[-1].pk]

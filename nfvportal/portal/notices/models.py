@@ -8,11 +8,12 @@ from typing import Any
 from zoneinfo import ZoneInfoNotFoundError, available_timezones
 
 from django.core.exceptions import ValidationError
-from django.core.validators import MaxValueValidator
+from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 from django.db.models.functions import Now
 from django.utils import timezone
 
+from nfvportal.common.syslog import Receiver
 from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.fields import LostSecret, SealedJSONField
@@ -286,3 +287,62 @@ class Notice(models.Model):
     def event(self) -> str:
         """The standard name of ``what``: opened, updated, resolved or test."""
         return What(self.what).label.lower()
+
+
+class LogServer(models.Model):
+    """A server of the firm that takes logs or flow records. The cursors are those of ``events/cursor.py``."""
+
+    TLS, TCP, IPFIX = "syslog_tls", "syslog_tcp", "ipfix"
+    PORTS = {TLS: 6514, TCP: 514, IPFIX: 4739}
+
+    name = models.SlugField(max_length=64, unique=True)
+    protocol = models.CharField(
+        max_length=10,
+        default=TLS,
+        choices={
+            TLS: "Syslog over TLS",
+            TCP: "Syslog over TCP, unencrypted",
+            IPFIX: "IPFIX over UDP, unencrypted",
+        },
+    )
+    host = models.CharField(
+        max_length=253, help_text="Its address or DNS name. With TLS, its certificate must have it."
+    )
+    port = models.PositiveIntegerField(
+        null=True,
+        blank=True,
+        validators=[MinValueValidator(1), MaxValueValidator(65_535)],
+        help_text="Empty: 6514 for TLS, 514 for TCP and 4739 for IPFIX.",
+    )
+    ca_certificate = models.TextField(
+        "CA certificate",
+        max_length=20_000,
+        blank=True,
+        default="",
+        help_text="In PEM, if the server's certificate is not from a public authority.",
+    )
+    audit_cursor = models.TextField(editable=False, default="")
+    event_cursor = models.TextField(editable=False, default="")
+    delivered_at = models.DateTimeField(null=True, editable=False, help_text="Of the portal's last records.")
+    error = models.TextField(editable=False, default="", help_text="Why the portal's last attempt failed.")
+    lost_count = models.PositiveBigIntegerField(
+        editable=False,
+        default=0,
+        help_text="The portal's events that were deleted for their age while they waited.",
+    )
+
+    class Meta:
+        ordering = ("name",)
+
+    def __str__(self) -> str:
+        return self.name
+
+    def get_absolute_url(self) -> str:
+        """Return the page of all servers."""
+        return "/log-servers/"
+
+    @property
+    def receiver(self) -> Receiver:
+        """Where the records go."""
+        is_secure = self.protocol == self.TLS
+        return Receiver(self.host, self.port or self.PORTS[self.protocol], is_secure, self.ca_certificate)

@@ -11,12 +11,14 @@ from nfvportal.portal.base.bulk_sql import try_lock
 from nfvportal.portal.base.work import Work
 from nfvportal.portal.notices.checks import stored_rows_check
 from nfvportal.portal.notices.decisions import LOOKED_BACK, notices_write
+from nfvportal.portal.notices.log_export import logs_export, syslog_servers
 from nfvportal.portal.notices.models import Notice, Recipient
 from nfvportal.portal.notices.services import notice_send, notices_dispatch
 
 _sending = threading.BoundedSemaphore(SENDING_THREADS)
 
 SWEEP_LOCK = 0x6E66766E  # "nfvn": slow sweeps must not pile up
+EXPORT_LOCK = 0x6E66766C  # "nfvl"
 
 
 @shared_task(name="notices.sweep")
@@ -58,3 +60,17 @@ def send(notice_id: int) -> bool:
         return notice_send(notice_id)
     finally:
         _sending.release()
+
+
+@shared_task(name="notices.export_logs")
+def export_logs() -> None:
+    """Send new audit entries and events to the log server."""
+    with try_lock(EXPORT_LOCK) as is_mine:
+        if is_mine:
+            logs_export()
+
+
+def export_logs_work(now: Expression) -> Work:
+    """The log server."""
+    del now
+    return [syslog_servers()]

@@ -30,6 +30,7 @@ OTHER_PAGES = {
     "/mptcp/upload/": "Upload a capture",
     "/mptcp/accuracy/": "Accuracy",
     "/lists/": "Block lists",
+    "/log-servers/": "Log servers",
     "/lists/groups/": "Address and port groups",
     "/chains/tasks/block-websites/": "Block websites",
     "/chains/tasks/intrusion-prevention/": "Turn on intrusion prevention",

@@ -12,6 +12,7 @@ import pytest
 from django.core.files.uploadedfile import SimpleUploadedFile
 from django.test.client import BOUNDARY, MULTIPART_CONTENT, encode_multipart
 
+from nfvportal.agent.log_spool import records_in
 from tests.bed.internet import SHOP
 from tests.bed.internet import WEB as FAR_AWAY
 from tests.bed.laptops import Laptop, access_set_up, device_add
@@ -102,6 +103,24 @@ def add_firewall_and_rules(operator):
     operator.finish(Path(answer[1]["location"]).name)
 
 
+def assert_the_log_server_will_get_the_drops(bed):
+    def queued():
+        files = bed.agent_folder(GATEWAY).glob("**/log_spool/*")
+        return {
+            (each["kind"], each.get("nf"), each.get("signature"))
+            for path in files
+            for each in records_in(path)
+        }
+
+    wanted = {
+        ("dropped", "web-filter", None),
+        ("dropped", "firewall", None),
+        ("alert", "ips", "test worm"),
+        ("blocked_name", None, None),
+    }
+    wait_until(lambda: wanted <= queued(), "each kind of record waits on the gateway")
+
+
 def assert_a_remote_device_is_inspected(bed):
     operator, laptop = bed.operator, Laptop(bed, "erin", 9, PROVIDER)
     uplink = ip(GATEWAY, "-4 -brief address show wan1").split()[2].partition("/")[0]
@@ -128,6 +147,7 @@ def test_guests_lose_a_website_and_the_ips_joins_an_existing_firewall(bed, branc
     assert operator.rows("chains/chains") == []
 
     add_firewall_and_rules(operator)
+    operator.call("notifications/log-servers", name="stopped", host="127.0.0.1")
     block()
     revert = task(operator, branch, "Turn on intrusion prevention", rule_set="own")
     count = {"match": {"networks": ["guests"]}, "nfs": [{"name": "count", "type": "monitor"}]}
@@ -145,6 +165,7 @@ def test_guests_lose_a_website_and_the_ips_joins_an_existing_firewall(bed, branc
     )
     for drop in drops:
         operator.wait(lambda drop=drop: re.search(drop, FormPage(operator.browser, branch).text), drop)
+    assert_the_log_server_will_get_the_drops(bed)
 
     assert_a_remote_device_is_inspected(bed)
 

@@ -67,6 +67,8 @@ NOTIFICATIONS = {
         "DELETE": Rule(ADMIN, 428),
     },
     "/api/v1/notifications/recipients/{pk}/test/": {"POST": Rule(ADMIN, 202)},
+    "/api/v1/notifications/log-servers/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 400)},
+    "/api/v1/notifications/log-servers/{pk}/": {**EDITED, "GET": Rule(ADMIN)},
     "/api/v1/notifications/maintenance-windows/": {"GET": Rule(VIEWER), "POST": Rule(OPERATOR, 400)},
     "/api/v1/notifications/maintenance-windows/{pk}/": {
         "GET": Rule(VIEWER),
@@ -358,6 +360,7 @@ PAGES: dict[str, dict[str, Rule]] = {
     "/config/export/": {"GET": Rule(ADMIN)},
     "/config/runs/{pk}/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN, 302)},
     "/lists/": READ,
+    "/log-servers/": {"GET": Rule(ADMIN)},
     "/lists/groups/": READ,
     "/lists/files/{sha256}": {"GET": Rule(ADMIN, 404)},  # or a device that uses the list
     "/config/netbox/": {"GET": Rule(ADMIN), "POST": Rule(ADMIN)},

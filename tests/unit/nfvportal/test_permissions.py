@@ -57,7 +57,7 @@ from nfvportal.portal.interfaces.models import ActionRun
 from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.lists.models import BlockList, RuleGroup
-from nfvportal.portal.notices.models import Notice, Recipient, Silence
+from nfvportal.portal.notices.models import LogServer, Notice, Recipient, Silence
 from nfvportal.portal.notices.services import silence_save
 from tests.support.alarms import alarm_make
 from tests.support.consensus import client_make
@@ -201,6 +201,7 @@ def _chain_things() -> dict[str, Any]:
         "/api/v1/chains/appliances/": appliance,
         "/chains/appliances/": appliance,
         "/api/v1/block-lists/": block_list,
+        "/api/v1/notifications/log-servers/": LogServer.objects.create(name="siem", host="127.0.0.1"),
         "/api/v1/rule-groups/": RuleGroup.objects.create(name="tills", entries=["10.9.0.7"]),
         "/api/v1/block-list-versions/": block_list.versions.create(
             sha256="1", entry_count=0, skipped_count=0

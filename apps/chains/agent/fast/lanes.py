@@ -371,7 +371,10 @@ class Lane:
         self._log_drops()
 
     def _log_drops(self) -> None:
-        count = min(self._growth(LaneRecord.noted), DROPS_KEPT)
+        noted_count = self._growth(LaneRecord.noted)
+        count = min(noted_count, DROPS_KEPT)
+        if noted_count > count:
+            self.instances[0].drop_log.miss(noted_count - count)
         for row in range(self._counted[LaneRecord.noted] - count, self._counted[LaneRecord.noted]):
             note = LaneRecord.dropped + row % DROPS_KEPT * _Dropped.BYTES
             stage, size = self._memory.get_array(note, 2)

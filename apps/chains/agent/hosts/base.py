@@ -15,6 +15,7 @@ import time
 from abc import ABC, abstractmethod
 from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from apps.chains.agent.fast.hosted import HostedFunction
@@ -22,7 +23,7 @@ from apps.chains.agent.fast.lanes import Control, Lane, Ticket, program_of, tick
 from apps.chains.agent.fast.slots import KEPT, QUESTION, Queue, Slot, slot_offset, wake
 from apps.chains.agent.hosts.alerts import AlertReports
 from apps.chains.agent.hosts.table_status import table_status
-from apps.chains.agent.shared.drop_log import DropLog
+from apps.chains.agent.shared.drop_log import DropLog, Log, no_log
 from apps.chains.agent.shared.runs import Emit
 from apps.chains.agent.shared.worker_process import exit_reason, fork_worker
 from apps.chains.engine.nfs.alerts import Alert
@@ -49,12 +50,13 @@ STILL_S: Final = 5.0
 _RING_EVERY: Final = 32
 
 
-def say(end: socket.socket, kind: bytes, told: str, address: int = 0) -> None:
+def say(end: socket.socket, kind: bytes, told: str, address: int = 0, *, waits: bool = True) -> None:
     """Message the forwarder.
 
-    A is an alert, B a block, C counters to add, D a blocked website, F figures, and U an undeclared write.
+    A is an alert, B a block, C counters to add, D a blocked website, F figures, L an alert for the log server
+    alone, and U an undeclared write. Unless it ``waits``, a full socket raises ``BlockingIOError``.
     """
-    end.send(kind + _WORD.pack(address) + told.encode())
+    end.send(kind + _WORD.pack(address) + told.encode(), 0 if waits else socket.MSG_DONTWAIT)
 
 
 class Fabric(NamedTuple):
@@ -71,6 +73,7 @@ class HostContext(NamedTuple):
 
     emit: Emit
     pause: Callable[[], None] = lambda: None
+    log: Log = no_log
 
 
 class Instance:
@@ -86,9 +89,13 @@ class Instance:
         self.spec, self.host, self.function = spec, host, function
         self.counters: Counter[str] = Counter()
         self.figures: dict[str, object] = {}
-        self.alerts = AlertReports(spec.instance, self.counters, host.emit)
+        self.alerts = AlertReports(spec.instance, self.counters, host.emit, host.log)
         self.handled_count = 0
-        self.drop_log = DropLog(is_sampled=spec.type != "url_filter")
+        self.drop_log = DropLog(
+            is_sampled=spec.type != "url_filter",
+            instance=spec.instance,
+            log=host.log if spec.type != "rate_limiter" else no_log,
+        )
         self.address = function.instance if function is not None else 0
         self._program = program_of([self.address])
         self._idle_count, self._idle_since_s = 0, time.monotonic()
@@ -114,6 +121,10 @@ class Instance:
         """Pass an alert from the function's process to the forwarder, unless the rate limit suppresses it."""
         if message := self.alerts.message_of(alert, is_blocked):
             say(end, b"A", message, self.address)
+        else:
+            self.alerts.log_suppressed(
+                alert, is_blocked, partial(say, end, b"L", address=self.address, waits=False)
+            )
 
     def ask_state(self, nonce: str) -> None:
         """Ask for the digest of the state after all packets so far; event ``nf_state`` answers."""
@@ -152,7 +163,7 @@ class Host(ABC):
 
     def __init__(self, name: str, context: HostContext, *, is_alone: bool = True) -> None:
         self.name, self.is_alone = name, is_alone
-        self.emit, self._pause = context
+        self.emit, self._pause, self.log = context
         self.pid, self.exit_reason = 0, ""
         self.end: socket.socket
         self.bell: socket.socket
@@ -319,6 +330,8 @@ class Host(ABC):
             return
         if kind == b"A":
             instance.alerts.report(told)
+        elif kind == b"L":
+            instance.alerts.log(json.loads(told))
         elif kind == b"B":
             instance.alerts.report_block(told)
         elif kind == b"C":

@@ -13,9 +13,9 @@ from typing import Any, Final
 from zlib import crc32
 
 from apps.chains.agent.hosts.base import Instance
-from apps.chains.engine.nfs.ipfix import FlowRecord, IpfixWriter
 from apps.chains.engine.nfs.monitor import Monitor
 from apps.chains.engine.programs.collector import Collector
+from nfvportal.common.ipfix import FlowRecord, IpfixWriter
 from nfvportal.datapath.plane.flow_table import KEY, KEY_BYTES, SharedFlowTable
 
 READ_EVERY_S: Final = 2.0

@@ -29,7 +29,7 @@ class ServerForwarding:
 
     def __init__(self, context: PlaneContext) -> None:
         self._context, self._poller = context, context.poller
-        self._plane = ServerPlane(context.device, HostContext(context.emit, self._pause))
+        self._plane = ServerPlane(context.device, HostContext(context.emit, self._pause, context.log))
         self._stages = ServerStages(context.device, self._plane)
         self._cores = ProgramCores(context.device, self._plane)
         self._fabric: PacketSocket | None = None

@@ -5,6 +5,7 @@ import select
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
+from apps.chains.agent.shared.drop_log import Log, no_log
 from apps.chains.agent.shared.runs import Device, Emit
 from apps.chains.agent.shared.saved_tables import Tables
 from apps.chains.formats.device_spec import DeviceSpec
@@ -52,6 +53,7 @@ class PlaneContext(NamedTuple):
     poller: Poller
     emit: Emit
     take_stray: Callable[[bytes], None]
+    log: Log = no_log
 
 
 class Plane(Protocol[Spec]):

@@ -11,13 +11,20 @@ from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.ipsec_spec import negotiation_matches
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.qos.engine.traffic_classes import Match
-from apps.wan.shared.agent.nft import interface_set, matches_of, prefix_set, rejection
+from apps.wan.shared.agent.nft import exported, interface_set, matches_of, prefix_set, rejection
 from apps.wan.shared.engine.addresses import version_of
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, named_set
-from nfvportal.datapath.linux.numbers import FIREWALL_FORWARD, FIREWALL_INPUT, FIREWALL_OUTPUT, PROXY_MARK
+from nfvportal.datapath.linux.numbers import (
+    FIREWALL_FORWARD,
+    FIREWALL_INPUT,
+    FIREWALL_OUTPUT,
+    GUARD_FIREWALL_FORWARD,
+    GUARD_FIREWALL_INPUT,
+    PROXY_MARK,
+)
 
 TABLE: Final = "nfvportal_wan_firewall"
-_DROP_UNSOLICITED: Final = 'drop comment "unsolicited traffic from a provider"'
+_UNSOLICITED: Final = "unsolicited traffic from a provider"
 _LINK_PROTOCOLS: Final = {
     4: ("udp sport 67 udp dport 68", "meta l4proto { 2, 112 }"),  # DHCP; IGMP and VRRP
     6: ("udp dport 546", "icmpv6 type { 130-136, 143 }", "meta l4proto 112"),  # DHCP; MLD and ND; VRRP
@@ -32,17 +39,30 @@ def firewall_tables(
     if not (perimeter.uplinks or settings.firewall.separates_branches):
         return ""
     return "".join(
-        "\n".join([f"table {family} {table} {{", *_Table(pairs, settings, perimeter, version).parts(), "}\n"])
+        "\n".join(
+            [
+                f"table {family} {table} {{",
+                *_Table(pairs, settings, perimeter, version, is_guard=table != TABLE).parts(),
+                "}\n",
+            ]
+        )
         for version, family in FAMILIES.items()
     )
 
 
 class _Table:
-    """The table of one IP version."""
+    """The table of one IP version. The guard's comes later, so that the other can log what it drops."""
 
     def __init__(
-        self, pairs: Collection[PairSpec], settings: GatewaySettings, perimeter: Perimeter, version: int
+        self,
+        pairs: Collection[PairSpec],
+        settings: GatewaySettings,
+        perimeter: Perimeter,
+        version: int,
+        *,
+        is_guard: bool,
     ) -> None:
+        self._is_guard = is_guard
         self._pairs, self._settings, self._perimeter = pairs, settings, perimeter
         self._version, self._ip = version, FAMILIES[version]
         policies = [pair.internet for pair in pairs if pair.side == "a" and pair.internet]
@@ -68,10 +88,10 @@ class _Table:
             f"oifname @uplinks {self._ip} daddr @rejected goto to_rejected",
             f"{self._ip} daddr @branches goto to_branch" * self._settings.firewall.separates_branches,
         )
-        yield chain("forward", FIREWALL_FORWARD, transit)
+        yield chain("forward", GUARD_FIREWALL_FORWARD if self._is_guard else FIREWALL_FORWARD, transit)
         yield chain(
             "input",
-            FIREWALL_INPUT,
+            GUARD_FIREWALL_INPUT if self._is_guard else FIREWALL_INPUT,
             f"meta mark {PROXY_MARK:#x} fib daddr type != local {transit}",
             "iifname @closed goto to_gateway",
             f"iifname @uplinks {self._ip} daddr @networks goto to_resolver",
@@ -99,6 +119,10 @@ class _Table:
         yield prefix_set("nearby", version, perimeter.nearby)
         yield prefix_set("rejected", version, self._settings.firewall.rejected_prefixes)
 
+    def _drop(self, reason: str) -> str:
+        log = f"{exported(reason)} " if self._settings.log_server and not self._is_guard else ""
+        return f'{log}drop comment "{reason}"'
+
     def _exceptions(self, field: str) -> list[str]:
         """Return the matches of the inbound exceptions on one field of a packet."""
         return [match for match in matches_of(self._inbound, self._version) if f" {field} " in match]
@@ -122,12 +146,12 @@ class _Table:
             "ct status dnat",
         )
         yield from (f"{match} accept" for match in accepted)
-        yield _DROP_UNSOLICITED
+        yield self._drop(_UNSOLICITED)
 
     def _to_resolver(self) -> Iterator[str]:
         """The resolver answers on the networks' addresses, whichever interface a query comes by."""
         yield from (f"{match} accept" for match in (*self._exceptions("saddr"), f"{self._ip} saddr @behind"))
-        yield f"meta l4proto {{ tcp, udp }} th dport 53 {_DROP_UNSOLICITED}"
+        yield f"meta l4proto {{ tcp, udp }} th dport 53 {self._drop(_UNSOLICITED)}"
 
     def _from_provider(self) -> Iterator[str]:
         """Being established admits nothing, so that a connection ends with the exception or tunnel that it had."""
@@ -141,7 +165,7 @@ class _Table:
             f"{ip} saddr @behind {ip} saddr != @branches {ip} saddr != @lans {ip} daddr != @lans",
         )
         yield from (f"{match} accept" for match in accepted)
-        yield _DROP_UNSOLICITED
+        yield self._drop(_UNSOLICITED)
 
     def _to_rejected(self) -> Iterator[str]:
         """Replies pass only if their connection was admitted from a provider: others have come through a tunnel."""
@@ -154,4 +178,4 @@ class _Table:
     def _to_branch(self) -> Iterator[str]:
         yield from ("ct state related accept", "ct status dnat accept")
         for match in ("iifname @tunnels", f"{self._ip} saddr @branches"):
-            yield f'{match} drop comment "branch-to-branch routing is off"'
+            yield f"{match} {self._drop('branch-to-branch routing is off')}"

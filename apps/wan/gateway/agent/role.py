@@ -19,6 +19,7 @@ from apps.wan.diagnostics.agent.checks.part import DiagnosticsPart
 from apps.wan.diagnostics.agent.tools.runner import Tools
 from apps.wan.direct.agent.part import DirectPart
 from apps.wan.dynamic_dns.agent.part import DynamicDnsPart
+from apps.wan.export.agent.part import FlowsPart, LogsPart
 from apps.wan.firewall.agent.part import FirewallPart
 from apps.wan.formats.gateway_spec import SITE, GatewaySettings, parse_gateway_spec, parse_settings
 from apps.wan.formats.lan_spec import LanSpec
@@ -86,6 +87,7 @@ class Gateway:
             standby,
             self._headquarters,
             self._lists,
+            LogsPart(context, state),  # before the rules that log
             views,
             self._zones,
             FirewallPart(context, state),
@@ -120,6 +122,7 @@ class Gateway:
             HelpersPart(context, state),
             ConnectionSyncPart(standby),
             UsagePart(context, state),
+            FlowsPart(context, state),
             DynamicDnsPart(context, state),
             DiagnosticsPart(context, state),
         )

@@ -74,6 +74,7 @@ from nfvportal.common.inputs.records import read_record
 from nfvportal.portal.accounts.sealing import unseal
 from nfvportal.portal.inventory.desired import Spec, Words
 from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, LinkKind
+from nfvportal.portal.notices.log_servers import gateway_receivers
 
 Address = IPv4Interface | IPv6Interface
 # What is read along with a site pair.
@@ -141,6 +142,7 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
 
     remote, names = RemoteSpecs({first.pk for first in firsts}), dynamic_names({first.pk for first in firsts})
     direct = DirectSpecs({first.pk for first in firsts}, routing)
+    log_server, flow_collector = gateway_receivers()
     proxies = LastingProxies(pairs, routing.networks)
 
     def asked_pair(pair: SitePair, device: Device, first: Device) -> AskedPair:
@@ -177,6 +179,8 @@ def gateway_specs(devices: Sequence[Device]) -> list[dict[str, Any] | None]:
         settings = replace(settings, ipsec_peers=peer_specs(routing.ipsec_peers[first.pk], first))
         if not asked and replace(settings, diagnoses=()) == GatewaySettings():
             return None
+        if lans.records_hosts(first.pk):
+            settings = replace(settings, log_server=log_server, flow_collector=flow_collector)
         return write_gateway_spec(asked, settings)
 
     return list(map(whole_spec, devices, firsts))

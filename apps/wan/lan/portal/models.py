@@ -334,7 +334,7 @@ class LanReport(models.Model):
     event_number = models.BigIntegerField(default=0)
     networks = models.JSONField(null=True, blank=True)
     forwards = models.JSONField(default=dict)
-    # ``routes``, ``public_addresses`` and ``time`` -> the problem of each, by name.
+    # Each of ``reports.SERVICES`` -> the problem of each of its items, by name.
     services = models.JSONField(default=dict, db_default={})
     headquarters = models.JSONField(default=dict)
     leases = models.JSONField(default=list)

@@ -48,8 +48,12 @@ def _is_list(value: object) -> bool:
 
 NETWORK: Final = Batch("network", {"name": text(NAME), "has_carrier": _is_flag, "problem": _PROBLEM}, {})
 FORWARD: Final = Batch("forward", {"name": text(re.compile(r"[\w.@-]{1,130}")), "problem": _PROBLEM}, {})
-SERVICE: Final = Batch("service", {"name": text(re.compile(r"[\w.:/]{1,43}")), "problem": _PROBLEM}, {})
-SERVICES: Final = ("routes", "public_addresses", "time")
+SERVICE: Final = Batch(
+    "service",
+    {"name": text(re.compile(r"[\w.:/]{1,43}")), "problem": _PROBLEM},
+    {"lost_count": number(0, 2**53)},
+)
+SERVICES: Final = ("routes", "public_addresses", "time", "log_server", "flow_collector")
 HEADQUARTERS: Final = Batch(
     "headquarters", {"pair": text(re.compile(f"|{NAME.pattern}")), "is_fallback": _is_flag}, {}
 )
@@ -95,7 +99,9 @@ def lan_states_record(events: Sequence[Event]) -> None:
 def _by_name(batch: Batch, value: object, most: int) -> dict[str, dict[str, Any]]:
     rows = (row for row in (value if isinstance(value, list) else [])[:most] if isinstance(row, dict))
     return {
-        row["name"]: {key: row[key] for key in batch.required} for row in rows if keeps_limits(batch, row)
+        row["name"]: {key: row[key] for key in (*batch.required, *batch.optional) if key in row}
+        for row in rows
+        if keeps_limits(batch, row)
     }
 
 

@@ -138,6 +138,13 @@ class LanStatus:
             return Status("idle", "inactive", "It starts with the first network.")
         return self._status(self.report.services.get("time", {}).get("time"), "synchronised")
 
+    def export(self, name: str, working: str) -> tuple[Status, int]:
+        """Return the state of ``log_server`` or ``flow_collector``, and how much was lost on the gateway."""
+        reported = self.report.services.get(name, {}).get(name)
+        if reported is None and not self.unconfirmed:
+            return Status("unknown", "pending", "The gateway has not tried it yet."), 0
+        return self._status(reported, working), (reported or {}).get("lost_count", 0)
+
     @cached_property
     def _hubs(self) -> dict[int, "LanStatus"]:
         return {}

@@ -56,10 +56,10 @@ def name_servers(lan: LanSpec, upstream: Upstream) -> list[NameServer]:
     """Return those of the forwarded domains, and the general ones."""
     forwarded = (item.partition("=")[::2] for item in lan.dns.forwarded)
     listed = (*forwarded, *(("", server) for server in lan.dns.servers)) if lan.networks else ()
-    return [NameServer(server, domain, *_path_to(server, lan, upstream)) for domain, server in listed]
+    return [NameServer(server, domain, *path_to(server, lan, upstream)) for domain, server in listed]
 
 
-def _path_to(server: str, lan: LanSpec, upstream: Upstream) -> tuple[str, str]:
+def path_to(server: str, lan: LanSpec, upstream: Upstream) -> tuple[str, str]:
     """Return the source address and the interface for a server. Routes to other sites depend on a LAN address."""
     is_public = not containing(server, PRIVATE)
     if containing(server, upstream.remote) or (is_public and upstream.mode == HEADQUARTERS):

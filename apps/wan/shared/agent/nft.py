@@ -7,6 +7,7 @@ from apps.wan.formats.pair_spec import GatewayLink, ReservationSpec
 from apps.wan.qos.engine.traffic_classes import Match, ranges_of
 from apps.wan.shared.engine.addresses import of_version
 from nfvportal.datapath.linux.nftables import FAMILIES, listed, named_set
+from nfvportal.datapath.linux.numbers import EXPORT_LOG_GROUP
 
 
 def place_of(link: GatewayLink, version: int = 4) -> str:
@@ -32,6 +33,11 @@ def interface_set(name: str, interfaces: Iterable[str]) -> str:
 def rejection(version: int, reason: str) -> str:
     """Return the statement that rejects a packet as prohibited."""
     return f'reject with {"icmpv6" if version == 6 else "icmp"} type admin-prohibited comment "{reason}"'
+
+
+def exported(reason: str) -> str:
+    """Return the statement that gives the log server a packet. ``reason`` is a ``rule_key``, or the words for it."""
+    return f'log prefix "{reason}" group {EXPORT_LOG_GROUP}'
 
 
 def matches_of(matches: Collection[Match], version: int = 4) -> Iterator[str]:

@@ -8,7 +8,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from apps.wan.formats.lan_spec import LanSpec
-from apps.wan.zones.engine.rules import MAX_RULES, PRESET_DENIALS, ZoneRule
+from apps.wan.shared.agent.nft import exported
+from apps.wan.zones.engine.rules import MAX_RULES, PRESET_DENIALS, ZoneRule, rule_key
 from nfvportal.datapath.linux.nftables import BALANCING_CHAINS, FAMILIES, chain, named_set
 
 # A denied packet has the number of its rule as its mark. The zones' presets follow the operator's rules.
@@ -38,7 +39,8 @@ class Outcomes:
         shortcut: the rule by which open connections skip the others; may be empty.
     """
 
-    def __init__(self, lan: LanSpec, version: int, *, counts: bool) -> None:
+    def __init__(self, lan: LanSpec, version: int, *, counts: bool, exports: bool) -> None:
+        self._exports = exports
         self._version, self._ip, self._counts = version, FAMILIES[version], counts
         self._remembers = counts and is_long(lan)
         self.accept = "goto permit" if self._remembers else "accept"
@@ -49,23 +51,24 @@ class Outcomes:
         if self._remembers:
             yield from self._memory()
         denials = {
-            f"rule{at}": (at, f"zone rule {at}") for at, rule in rules.items() if rule.action == "deny"
+            f"rule{at}": (at, f"zone rule {at}", rule.text)
+            for at, rule in rules.items()
+            if rule.action == "deny"
         }
-        denials |= {name: (PRESET_NUMBERS[name], reason) for name, reason in PRESET_DENIALS.items()}
-        for log in sorted({log_set(number) for number, _ in denials.values()}):
+        denials |= {name: (PRESET_NUMBERS[name], reason, reason) for name, reason in PRESET_DENIALS.items()}
+        for log in sorted({log_set(number) for number, _, _ in denials.values()}):
             yield from self._rejection(log)
-        for name, (number, reason) in denials.items():
+        for name, (number, reason, text) in denials.items():
             marking = f"meta mark set {number} " * self._counts
-            yield from self._counted(
-                name, "!= invalid", f'{marking}goto {log_set(number)} comment "{reason}"'
-            )
+            verdict = f'{marking}goto {log_set(number)} comment "{reason}"'
+            yield from self._counted(name, "!= invalid", verdict, exported(rule_key(text)) * self._exports)
         for at in (at for at, rule in rules.items() if rule.action == "allow"):
             yield from self._counted(f"rule{at}", "new", f'{self.accept} comment "zone rule {at}"')
 
-    def _counted(self, name: str, state: str, verdict: str) -> Iterator[str]:
+    def _counted(self, name: str, state: str, verdict: str, log: str = "") -> Iterator[str]:
         if self._counts:
             yield f"counter {name} {{\n}}"
-        yield chain(name, "", f'ct state {state} counter name "{name}"' * self._counts, verdict)
+        yield chain(name, "", f'ct state {state} counter name "{name}" {log}' * self._counts, verdict)
 
     def _memory(self) -> Iterator[str]:
         address = f"ipv{self._version}_addr"

@@ -100,6 +100,7 @@ class ZonesPart(Part):
             ipsec=PeerZones(state.settings.ipsec_peers),
             idle=idle_rules(state.settings.lan, time.time()),
             hosts=self._names.addresses,
+            exports=bool(state.settings.log_server),
         )
 
     def _findings(self) -> Iterator[Result]:

@@ -85,6 +85,7 @@ class Site:
         open_ports: of UDP, for remote access and direct tunnels.
         idle: the rules that are outside their schedules.
         hosts: the addresses of the host names in rules.
+        exports: whether a log server gets the denied packets.
     """
 
     lan: LanSpec
@@ -97,6 +98,7 @@ class Site:
     open_ports: Collection[int] = ()
     idle: Collection[ZoneRule] = ()
     hosts: Addresses = field(default_factory=dict)
+    exports: bool = False
 
     @property
     def links(self) -> set[str]:
@@ -185,7 +187,7 @@ class _Table:
         }
         self._groups, self._outcomes = (
             GroupSets(site.lan, version),
-            Outcomes(site.lan, version, counts=counts),
+            Outcomes(site.lan, version, counts=counts, exports=site.exports),
         )
         self._rules = [(at, rule) for at, rule in enumerate(site.lan.rules, 1) if self._is_in_force(rule)]
         self._reached: dict[int, ZoneRule] = {}

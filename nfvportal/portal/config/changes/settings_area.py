@@ -54,7 +54,7 @@ DESCRIPTIONS: Final = {
 }
 
 # Sections whose own page shows more than a list of their settings.
-OWN_PAGES: Final = {"block_lists": "/lists/", "rule_groups": "/lists/groups/"}
+OWN_PAGES: Final = {"block_lists": "/lists/", "rule_groups": "/lists/groups/", "log_servers": "/log-servers/"}
 
 
 def administration_pages(user: AnyUser) -> list[Page]:

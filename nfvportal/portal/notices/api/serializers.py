@@ -4,7 +4,8 @@ from drf_spectacular.utils import extend_schema_serializer
 from rest_framework import serializers
 
 from nfvportal.portal.inventory.models import Site
-from nfvportal.portal.notices.models import Notice, Recipient, Silence
+from nfvportal.portal.notices import log_servers
+from nfvportal.portal.notices.models import LogServer, Notice, Recipient, Silence
 from nfvportal.portal.web.rest.strict import StrictModelSerializer
 
 
@@ -75,3 +76,11 @@ class NoticeSerializer(StrictModelSerializer):
             "retry_at", "failure_count", "error",
         )  # fmt: skip
         read_only_fields = fields
+
+
+class LogServerSerializer(StrictModelSerializer):
+    """A syslog server or an IPFIX collector, with the state of the portal's own deliveries."""
+
+    class Meta:
+        model = LogServer
+        fields = ("id", *log_servers.FIELDS, "delivered_at", "error", "lost_count")

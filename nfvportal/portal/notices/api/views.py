@@ -12,8 +12,14 @@ from rest_framework.request import Request
 from rest_framework.response import Response
 
 from nfvportal.portal.notices import services
-from nfvportal.portal.notices.api.serializers import NoticeSerializer, RecipientSerializer, SilenceSerializer
-from nfvportal.portal.notices.models import Notice, Recipient, Silence
+from nfvportal.portal.notices.api.serializers import (
+    LogServerSerializer,
+    NoticeSerializer,
+    RecipientSerializer,
+    SilenceSerializer,
+)
+from nfvportal.portal.notices.log_servers import log_server_delete, log_server_save
+from nfvportal.portal.notices.models import LogServer, Notice, Recipient, Silence
 from nfvportal.portal.web.rest.permissions import AdminOnly
 from nfvportal.portal.web.rest.views import READ_BY_SITE, EditViewSet, ReadViewSet
 
@@ -96,3 +102,22 @@ class NoticeViewSet(ReadViewSet):
     def get_queryset(self) -> QuerySet[Notice]:
         """Return all messages."""
         return Notice.objects.select_related("recipient")
+
+
+class LogServerViewSet(NoticesEditViewSet):
+    """The syslog server and the IPFIX collector."""
+
+    serializer_class = LogServerSerializer
+    permission_classes = (AdminOnly,)
+
+    def get_queryset(self) -> QuerySet[LogServer]:
+        """Return both."""
+        return LogServer.objects.all()
+
+    def save_fields(self, entity: LogServer, fields: Mapping[str, Any]) -> LogServer:
+        """Save with an audit entry."""
+        return log_server_save(row=entity, fields=fields, actor=self.actor)
+
+    def delete_entity(self, entity: Any) -> None:
+        """Delete with an audit entry."""
+        log_server_delete(row=entity, actor=self.actor)

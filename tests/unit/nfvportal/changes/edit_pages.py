@@ -10,6 +10,7 @@ SHOP = "/wan/gateways/shop-gw"
 ROUTES = {
     **{name: f"inventory/{name}" for name in ("sites", "devices", "interfaces", "links")},
     "recipients": "notifications/recipients",
+    "log_servers": "notifications/log-servers",
     "maintenance_windows": "notifications/maintenance-windows",
     "netbox_sources": "netbox/sources",
     "automation_rules": "automation/rules",

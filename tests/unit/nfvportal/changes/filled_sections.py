@@ -22,6 +22,7 @@ def fill(tmp_path, user):
             "devices": [{"name": "spare", "site": "hq", "kind": "host"}],
             "interfaces": [{"device": "spare", "name": "e0"}],
             "recipients": [{"name": "noc", "address": {"env": "A"}, "sites": ["hq"], "kinds": ["wan"]}],
+            "log_servers": [{"name": "siem", "host": "127.0.0.1"}],
             "maintenance_windows": [
                 {
                     "reason": "r",

@@ -80,6 +80,7 @@ FEWEST = {
         "arguments": {"chain": "c"},
     },
     "block_lists": {"name": "added"},
+    "log_servers": {"name": "added", "host": "127.0.0.1"},
     "rule_groups": {"name": "added", "entries": ["10.11.1.7"]},
     "users": {"name": "added"},
     "wan.public_addresses": {**AT_SHOP, "address": "192.0.2.77", "uplink": "wan1"},

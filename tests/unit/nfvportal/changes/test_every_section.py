@@ -53,6 +53,7 @@ CASES = {
     "wan.port_forwards": ("", "name", "a", "b"),
     "wan.public_addresses": ("", "open_ports", "tcp:25", "tcp:587"),
     "wan.static_routes": ("", "via", "10.7.20.5", "10.7.20.6"),
+    "log_servers": ("siem", "port", 5, 6),
     "rule_groups": ("spare", "name", "a", "b"),
     "wan.dynamic_dns": ("", "login", "a", "b"),
     "wan.remote_access": ("", "lifetime_days", 5, 6),

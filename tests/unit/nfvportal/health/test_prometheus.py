@@ -1,5 +1,7 @@
 """Prometheus' own ``promtool`` takes our metrics and the example rules."""
 
+import json
+import re
 import shutil
 import subprocess
 from datetime import timedelta
@@ -96,3 +98,16 @@ def test_links_sites_and_alarms_are_metrics(promtool: str, pair: SitePair, tmp_p
     measured = [line for line in lines if line.startswith("nfvportal_link_round_trip_seconds{")]
     assert len(measured) == 2, "what is old is left out"
     assert measured[0].endswith(" 0.0125")
+
+
+def test_the_dashboard_asks_only_for_documented_metrics_in_valid_promql(tmp_path: Path) -> None:
+    panels = json.loads(RULES.with_name("grafana_dashboard.json").read_text())["panels"]
+    queries = [target["expr"].replace("$site", ".*") for panel in panels for target in panel["targets"]]
+    named = set(re.findall(r"nfvportal_\w+", " ".join(queries)))
+    assert "nfvportal_uplink_up" in named
+    assert named <= set(re.findall(r"nfvportal_\w+", (CHECKOUT / "docs/reference/metrics.md").read_text()))
+    if not shutil.which("promtool"):
+        pytest.skip("needs promtool")
+    rules = [{"record": f"query{at}", "expr": each} for at, each in enumerate(queries)]
+    (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))
+    subprocess.run(["promtool", "check", "rules", tmp_path / "rules.yml"], check=True, capture_output=True)

@@ -56,6 +56,7 @@ WORK = [
     ("jobs.sweep", [row("jobs.Job", state="queued")]),
     ("jobs.sweep", [row("jobs.Job", state="running")]),
     ("lists.sweep", [row("lists.BlockList", url="https://lists.example/a")]),
+    ("notices.export_logs", [row("notices.LogServer")]),
     ("netbox.sweep", [row("netbox.Source", interval_s=600)]),
     ("notices.sweep", [row("notices.Notice", retry_at=NOW)]),
     ("notices.sweep", [RECIPIENT, INCIDENT]),

@@ -35,6 +35,7 @@ from apps.wan.shared.agent.rows import batches_of
 from apps.wan.shared.engine.addresses import version_of
 from apps.wan.zones.engine.rules import PRESET_DENIALS
 from nfvportal.agent.lists import ListStore
+from nfvportal.agent.log_spool import LogSpool
 from nfvportal.agent.role import RoleContext, end_task
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import read_record, write_record
@@ -116,6 +117,7 @@ class ViewsPart(Part):
     def __init__(self, context: RoleContext, state: GatewayState) -> None:
         super().__init__(context, state)
         self._processes, self._log = ResolverProcesses(context.state_dir), BlockedNames()
+        self._spool = LogSpool(context.state_dir)
         self._source: object = None
         self._policies: dict[int, Policy] = {}
         self._stages: list[Stage] = []
@@ -127,7 +129,9 @@ class ViewsPart(Part):
 
     def _reconcile(self, lan: LanSpec, upstream: Upstream) -> None:
         with contextlib.suppress(OSError):  # blocking matters more than its log
-            for columns in batches_of(self._log.read(self._policies if lan.counts_usage else {})):
+            if rows := self._log.read(self._policies if lan.counts_usage else {}):
+                self._spool.append("blocked_name", rows)
+            for columns in batches_of(rows):
                 self.sampler(BatchKind.BLOCKED)(columns)
         has_unbound = not lan.filters or _has_unbound()
         if self._source != (source := (lan, upstream, self.state.lists, has_unbound)):

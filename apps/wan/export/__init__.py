@@ -1,0 +1,1 @@
+"""Logs and flow records for the firm's own servers."""

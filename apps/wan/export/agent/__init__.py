@@ -1,0 +1,1 @@
+"""The parts that send logs and flow records."""
