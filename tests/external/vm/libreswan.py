@@ -33,6 +33,7 @@ conn cloud{number}
     rightsubnet=0.0.0.0/0
     authby=rsasig
     ipsec-interface={number}
+    overlapip=yes
     auto=add
 """
 PARTNER: Final = f"""
