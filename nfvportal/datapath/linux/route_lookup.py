@@ -60,9 +60,13 @@ class RouteLookup(Netlink):
         more += pack_attribute(RTA_IP_PROTO, bytes([protocol])) if protocol else b""
         return self._lookup(destination, more, mark, has_source=bool(source))
 
+    def matching(self, destination: str) -> Found:
+        """Return the matching entry of the routing table. For an own address, it names the interface that has it."""
+        return self._lookup(destination, b"", flags=RTM_F_FIB_MATCH)
+
     def has_specific_route(self, destination: str) -> bool:
         """Whether the device reaches an address by a route other than a default route."""
-        return self._lookup(destination, b"", flags=RTM_F_FIB_MATCH).prefix_length > 0
+        return self.matching(destination).prefix_length > 0
 
     def global_addresses(self, family: int) -> list[tuple[str, IPv4Interface | IPv6Interface]]:
         """Return interface and address of all addresses with global scope, in the kernel's order."""

@@ -233,11 +233,8 @@ class _Host:
         only = packet.interface if "iif" in flags else state.oif if "oif" in flags else ""
         if result == "type":
             kind = self.type_of(address := packet.source if "saddr" in flags else packet.destination)
-            if only and kind == ROUTE_LOCAL:
-                held = self.routes.global_addresses(family_of(address))
-                return (
-                    kind if (only, address) in {(name, str(own.ip)) for name, own in held} else ROUTE_UNICAST
-                )
+            if only and kind == ROUTE_LOCAL and self.routes.matching(address).interface != only:
+                return ROUTE_UNICAST
             return kind
         if result not in ("oif", "oifname"):
             raise UnknownError(f"fib {result}")
