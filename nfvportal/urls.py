@@ -7,7 +7,7 @@ from django.views.generic import RedirectView
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.views import admin_login
 from nfvportal.portal.fleet.views import agent_archive_file, agent_signature_file, join_script
-from nfvportal.portal.notices.views import log_servers
+from nfvportal.portal.overview.log_servers import log_servers
 from nfvportal.portal.overview.search_api import SearchView
 from nfvportal.portal.overview.timeline_views import TimelineView
 from nfvportal.portal.web.rest.problems import not_found

@@ -62,7 +62,7 @@ class ClassifierLoop:
     is_rehearsed = True
 
     def __init__(self, context: PlaneContext) -> None:
-        self._device, self._poller, self._emit, self._take_stray = context
+        self._device, self._poller, self._emit, self._take_stray, _ = context
         self._fabric: PacketSocket
         self._has_fabric = False
         self._waiter = Waiter(self._poller.fileno())

@@ -147,7 +147,8 @@ class LogsPart(_ExportPart):
         """Without a segment, one record shows that the server works."""
         if (server := self.state.settings.log_server) is None:
             return
-        records = records_in(segment) if segment else [{"kind": "started", "at_s": time.time()}]
+        started: dict[str, Any] = {"kind": "started", "at_s": time.time()}
+        records = records_in(segment) if segment else [started]
         lost_count = sum(each["count"] for each in records if each["kind"] == LOST)
         messages = [
             syslog.message_of(
