@@ -45,7 +45,7 @@ Entity = TypeVar("Entity", Site, Device, Interface, Link)
 
 # What people edit, per table; everything else is the portal's own.
 EDITABLE: dict[type[models.Model], tuple[str, ...]] = {
-    Site: ("name", "title", "latitude", "longitude", "time_zone", "tags"),
+    Site: ("name", "title", "latitude", "longitude", "tags", "time_zone"),
     Device: ("name", "site", "kind", "roles", "note"),
     Interface: ("device", "name", "mac", "addresses", "router"),
     Link: (

@@ -92,7 +92,14 @@ def test_every_change_is_audited_and_no_change_is_not(device: Device) -> None:
         (row.actor, row.action, row.subject, row.before, row.after)
         for row in AuditEntry.objects.order_by("id")
     ]
-    empty = {"name": "branch", "title": "Branch", "latitude": None, "longitude": None, "tags": []}
+    empty = {
+        "name": "branch",
+        "title": "Branch",
+        "latitude": None,
+        "longitude": None,
+        "tags": [],
+        "time_zone": "",
+    }
     moved = {**empty, "latitude": 47.5}
     assert entries == [
         ("ann", "inventory.site_create", "Branch", None, empty),

@@ -182,7 +182,7 @@ def test_every_export_imports_unchanged(api, file_format):
 
 def test_the_default_export_is_plain_utf8(api):
     Site.objects.filter(name="koeln").update(title="Köln")
-    expected = "name,title,latitude,longitude,tags\r\nkoeln,Köln,,,\r\nlyon,,,,\r\n"
+    expected = "name,title,latitude,longitude,tags,time_zone\r\nkoeln,Köln,,,,\r\nlyon,,,,,\r\n"
     assert api.get("/api/v1/inventory/sites/export/").content == expected.encode()
 
 
