@@ -35,6 +35,7 @@ from tests.benchmarks.wan_pipe import lines_rows
 from tests.benchmarks.wan_probing import probing_rows
 from tests.benchmarks.wan_proxy import proxy_rows
 from tests.benchmarks.wan_replay import replay_rows
+from tests.benchmarks.wan_rules import rule_rows
 from tests.benchmarks.wan_troubles import takeover_rows, trouble_rows
 from tests.benchmarks.wan_tunnels import tunnel_rows
 from tests.device.wan.agent.one_address import CLIENT_NODE, announce_ports
@@ -418,6 +419,7 @@ PARTS = {
     "cellular": cellular_rows,
     "tunnels": tunnel_rows,
     "peers": peer_rows,
+    "rules": rule_rows,
     "internet": internet_rows,
     "bufferbloat": bufferbloat_rows,
     "troubles": trouble_rows,
