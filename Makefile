@@ -3,7 +3,7 @@ SETUP := @sh nfvportal/server/setup.sh
 PYTHON := .venv/bin/python
 # Without kept bytecode each of the hundreds of processes that tests start would compile our sources again.
 unexport PYTHONHOME PYTHONPATH PYTHONDONTWRITEBYTECODE VIRTUAL_ENV DJANGO_SETTINGS_MODULE
-.PHONY: help setup run test test-integration test-scenarios test-slow test-rest quick test-long test-walk test-vm test-controllers lint check docs bench paper screenshots lock clean
+.PHONY: help setup run test test-integration test-scenarios test-slow test-rest quick test-long test-walk test-vm test-container test-controllers lint check docs bench paper screenshots lock clean
 .DEFAULT_GOAL := help
 
 help:  ## list the targets
@@ -52,6 +52,11 @@ test-vm: ## scenarios on stock Debian 12 and 13 in virtual machines (ONLY='power
 	$(SETUP) test
 	$(SETUP) vm
 	@exec $(PYTHON) -m pytest -v -n 2 --dist loadgroup --no-loadscope-reorder -k '$(ONLY)' tests/external/vm
+
+test-container: ## the portal in a container: start, enrolment, upgrade and restore, with Podman
+	$(SETUP) test
+	$(SETUP) container
+	@exec $(PYTHON) -m pytest -v tests/external/test_container.py
 
 test-controllers: ## incidents on real OpenDaylight and etcd 3.6 and 3.7; needs Maven and Go (see tests/external/controllers/run.sh)
 	$(SETUP) test

@@ -30,6 +30,7 @@ CONNECTIONS_MAX = 16384
 # One after the other is replaced by an update; the proxy goes on to the next where nobody listens.
 WEB_PORTS = (8001, 8002)
 TARGET = "nfvportal.target"
+CERTIFICATE_DAYS = 3650
 BYTECODE_CACHE = f"PYTHONPYCACHEPREFIX={SERVER_STATE_DIR}/pycache"
 # It sends its agents to the other one for up to 10 s. Whatever it answers longer than that, browsers ask again.
 WEB_STOPS_WITHIN_S = 16
@@ -43,18 +44,32 @@ class Server:
         name: what browsers and agents call it, such as ``portal.example.net``.
         uploads: path of a REST route that takes large files -> the largest size in bytes.
         python: the interpreter of the virtual environment that nfvportal runs in.
+        tls: the folder of the certificate and its key.
+        ports: those of the proxy, for HTTP and HTTPS.
     """
 
     name: str
     uploads: Mapping[str, int]
     python: str = sys.executable
+    tls: Path = TLS
+    ports: tuple[int, int] = (80, 443)
+    web_ports: tuple[int, ...] = WEB_PORTS
+
+
+def certificate_command(server: Server) -> list[str]:
+    """Return the command that writes a self-signed certificate."""
+    return [
+        "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
+        "-days", str(CERTIFICATE_DAYS), "-subj", f"/CN={server.name}", "-addext", f"subjectAltName=DNS:{server.name}",
+        "-keyout", str(server.tls / "key.pem"), "-out", str(server.tls / "certificate.pem"),
+    ]  # fmt: skip
 
 
 def files_of(server: Server) -> dict[Path, str]:
     """Return path -> content of the system's files."""
     specs = [*worker_specs({}, IMPORT_ROOT), beat_spec({}, IMPORT_ROOT)]
     names = [f"nfvportal-{spec.name}.service" for spec in specs]
-    names += [f"nfvportal-web@{port}.service" for port in WEB_PORTS]
+    names += [f"nfvportal-web@{port}.service" for port in server.web_ports]
     return {
         UNITS / TARGET: _target(names),
         UNITS / "nfvportal-web@.service": _service(
@@ -64,7 +79,7 @@ def files_of(server: Server) -> dict[Path, str]:
             WEB_STOPS_WITHIN_S,
         ),
         **{UNITS / f"nfvportal-{spec.name}.service": _service_of(server, spec) for spec in specs},
-        NGINX: _proxy(server),
+        NGINX: proxy_site(server),
         NGINX_FILES: f"worker_rlimit_nofile {2 * CONNECTIONS_MAX};\n",
     }
 
@@ -116,11 +131,12 @@ ProtectSystem=full
 """
 
 
-def _proxy(server: Server) -> str:
+def proxy_site(server: Server) -> str:
     """Return nginx's site: TLS, and websockets that stay open."""
-    upstream = "\n".join(f"    server 127.0.0.1:{port} max_fails=0;" for port in WEB_PORTS)
+    upstream = "\n".join(f"    server 127.0.0.1:{port} max_fails=0;" for port in server.web_ports)
+    plain, secure = server.ports
     uploads = "".join(_upload_location(path, size_bytes) for path, size_bytes in server.uploads.items())
-    return f"""# Written by `nfvportal install`. Replace the certificate in {TLS} with your own.
+    return f"""# Written by `nfvportal install`. Replace the certificate in {server.tls} with your own.
 map $http_upgrade $nfvportal_connection {{
     default upgrade;
     "" "";
@@ -131,17 +147,17 @@ upstream nfvportal {{
     keepalive 16;
 }}
 server {{
-    listen 80;
-    listen [::]:80;
+    listen {plain};
+    listen [::]:{plain};
     server_name {server.name};
     return 301 https://$host$request_uri;
 }}
 server {{
-    listen 443 ssl http2;
-    listen [::]:443 ssl http2;
+    listen {secure} ssl http2;
+    listen [::]:{secure} ssl http2;
     server_name {server.name};
-    ssl_certificate {TLS}/certificate.pem;
-    ssl_certificate_key {TLS}/key.pem;
+    ssl_certificate {server.tls}/certificate.pem;
+    ssl_certificate_key {server.tls}/key.pem;
     client_max_body_size 11m;
     gzip on;
     gzip_types text/css text/javascript application/javascript application/json;

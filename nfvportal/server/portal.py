@@ -44,6 +44,7 @@ class PortalOptions:
     demo: bool = False
     topology: str = "demo"
     is_temporary: bool = False
+    public_url: str = ""  # behind a proxy
 
 
 def child_environment(
@@ -191,7 +192,7 @@ class Portal:
         self.password = report["password"]
 
     def _announce(self, took_s: float) -> None:
-        self.say(f"Ready in {took_s:.1f} s: {self.url}")
+        self.say(f"Ready in {took_s:.1f} s: {self.options.public_url or self.url}")
         if self.options.is_temporary:
             return
         if self.password is not None:

@@ -84,6 +84,11 @@ VM_TOOLS = {
     "mke2fs": ("e2fsprogs", "no image is built"),
     "apt-ftparchive": ("apt-utils", "no image is built"),
 }
+# The same for ``container``.
+CONTAINER_TOOLS = {
+    **{name: VM_TOOLS[name] for name in ("mmdebstrap", "apt-ftparchive")},
+    **{name: (name, "no container starts") for name in ("podman", "podman-compose", "runc", "iptables")},
+}
 # Program -> Debian packages. They are unpacked into the virtual environment: Debian 12 has Suricata only in its
 # backports, and installing it would change the system's package sources and start a service.
 # chrony and rsyslog would take over the system's own time and log.
@@ -103,6 +108,7 @@ PLUGINS = {
 SERVICES_OFF = {
     "openvswitch-switch": "openvswitch-switch",
     "nginx-light": "nginx",
+    "podman": "podman.socket",
     "keepalived": "keepalived",
     "conntrackd": "conntrackd",
     "bird2": "bird",
@@ -586,6 +592,7 @@ def main(arguments: list[str]) -> int:
         "run": lambda: prepare("run"),
         "test": lambda: prepare("test"),
         "vm": lambda: tools_ensure(VM_TOOLS),
+        "container": lambda: tools_ensure(CONTAINER_TOOLS),
         "loops": engines_ensure,
         "lock": lock_make,
         "clean": clean,

@@ -168,12 +168,27 @@ def image_of(release: Release) -> Image:
         (system.name, OFFERED),
         lambda folder: download_packages(release, system, folder),
     )
-    wheels = cached(
+    return Image(release, system, system / "disk.img", packages, wheels_of(release))
+
+
+def wheels_of(release: Release) -> Path:
+    """Return the folder with the product's locked dependencies."""
+    return cached(
         f"{release.name}-wheels",
         (release.python_version, (CHECKOUT / "requirements/base.txt").read_text()),
         lambda folder: _download_wheels(release, folder),
     )
-    return Image(release, system, system / "disk.img", packages, wheels)
+
+
+def container_base(release: Release) -> Path:
+    """Return a folder whose ``root`` is a minimal system. It installs from ``/srv/packages`` and ``/srv/wheels``."""
+    files = {name: FILES[name] for name in ("etc/apt/sources.list", "etc/pip.conf")}
+
+    def build(folder: Path) -> None:
+        _bootstrap(release, folder / "root", "--variant=minbase")
+        _write(folder / "root", files)
+
+    return cached(f"{release.name}-minimal", files, build)
 
 
 def cached(name: str, recipe: object, build: Callable[[Path], None]) -> Path:
@@ -226,19 +241,24 @@ def _write(root: Path, files: dict[str, str]) -> None:
         (root / name).write_text(text)
 
 
-def _build_system(release: Release, folder: Path) -> None:
-    root, early = folder / "root", folder / "early"
-    _write(early, INITRD_FILES)
-    foreign = (f"--architectures={release.architecture.name}", "--mode=unshare", "--skip=check/qemu")
+def _bootstrap(release: Release, root: Path, *options: str) -> None:
     # mmdebstrap ignores this machine's apt configuration, which may name a proxy.
     access = run(
         "apt-config", "dump", "--no-empty", "Acquire::http", "Acquire::https", "Acquire::Check-Valid-Until"
     )
     run(
-        *_unshared(release), "mmdebstrap", "--variant=important", f"--include={','.join(release.installed)}",
-        *(foreign if release.architecture != X86_64 else ()),
-        *(f"--aptopt={line}" for line in access.splitlines()), f'--essential-hook=cp -r "{early}/." "$1"',
+        *_unshared(release), "mmdebstrap", *options, *(f"--aptopt={line}" for line in access.splitlines()),
         release.codename, root, *_sources(release),
+    )  # fmt: skip
+
+
+def _build_system(release: Release, folder: Path) -> None:
+    root, early = folder / "root", folder / "early"
+    _write(early, INITRD_FILES)
+    foreign = (f"--architectures={release.architecture.name}", "--mode=unshare", "--skip=check/qemu")
+    _bootstrap(
+        release, root, "--variant=important", f"--include={','.join(release.installed)}",
+        *(foreign if release.architecture != X86_64 else ()), f'--essential-hook=cp -r "{early}/." "$1"',
     )  # fmt: skip
     shutil.rmtree(early)
     _write(root, FILES)

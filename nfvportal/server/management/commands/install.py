@@ -33,6 +33,7 @@ from nfvportal.server.installation import (
     USER,
     WEB_PORTS,
     Server,
+    certificate_command,
     files_of,
 )
 from nfvportal.server.keys import keys_ensure
@@ -42,7 +43,6 @@ PLACES = {
     "database_url": "postgresql:///nfvportal?host=/var/run/postgresql",
     "valkey_url": "redis://127.0.0.1:6379/0",
 }
-CERTIFICATE_DAYS = 3650
 # A busy machine may need minutes; a process that cannot start is not waited for.
 WEB_READY_WITHIN_S = 600
 RESTARTS_MAX = 3
@@ -80,9 +80,10 @@ class Command(BaseCommand):
         self._ensure_user()
         self._check_readable()
         paths = self._write_settings(name, {place: options[place] for place in PLACES if options[place]})
-        self._ensure_certificate(name)
         uploads = {path: getattr(settings, limit) for path, limit in registry().uploads.items()}
-        for path, text in files_of(Server(name, uploads)).items():
+        server = Server(name, uploads)
+        self._ensure_certificate(server)
+        for path, text in files_of(server).items():
             self._write(path, text)
         if NGINX_MAIN.exists():
             more = f"worker_connections {CONNECTIONS_MAX};"
@@ -155,15 +156,11 @@ class Command(BaseCommand):
                 os.chown(path, user.pw_uid, user.pw_gid, follow_symlinks=False)
         return paths
 
-    def _ensure_certificate(self, name: str) -> None:
+    def _ensure_certificate(self, server: Server) -> None:
         if (TLS / "certificate.pem").exists():
             return
         TLS.mkdir(parents=True, exist_ok=True)
-        self._run(
-            "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
-            "-days", str(CERTIFICATE_DAYS), "-subj", f"/CN={name}", "-addext", f"subjectAltName=DNS:{name}",
-            "-keyout", str(TLS / "key.pem"), "-out", str(TLS / "certificate.pem"),
-        )  # fmt: skip
+        self._run(*certificate_command(server))
         self._say(f"Created a self-signed certificate. Replace it with your own in {TLS}.")
 
     def _prepare(self) -> str | None:
