@@ -39,6 +39,7 @@ from apps.wan.shared.engine.addresses import parse_shared
 from apps.wan.uplinks.settings import UplinkOptions
 from nfvportal.common.checks import flag_of, list_of, object_of, whole_of
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.export.syslog import Receiver
 from nfvportal.common.inputs.records import (
     OMIT,
     Key,
@@ -52,7 +53,6 @@ from nfvportal.common.inputs.records import (
     word,
     write_record,
 )
-from nfvportal.common.syslog import Receiver
 
 MAX_PAIRS: Final = 1024
 MAX_NEIGHBOURS: Final = 8

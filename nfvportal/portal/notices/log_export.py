@@ -7,7 +7,8 @@ from typing import Final
 from django.db.models import QuerySet
 from django.utils import timezone
 
-from nfvportal.common import syslog
+from nfvportal.agent import syslog_client
+from nfvportal.common.export import syslog
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.events.cursor import events_after, pruned_count
@@ -43,8 +44,10 @@ def _send_next(row: LogServer) -> bool:
         return False
     stored, receiver = LogServer.objects.filter(pk=row.pk), row.receiver
     try:
-        syslog.deliver(
-            socket.create_connection((receiver.host, receiver.port), syslog.TIMEOUT_S), receiver, messages
+        syslog_client.deliver(
+            socket.create_connection((receiver.host, receiver.port), syslog_client.TIMEOUT_S),
+            receiver,
+            messages,
         )
     except OSError as error:
         stored.update(error=str(error))

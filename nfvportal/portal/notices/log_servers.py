@@ -1,13 +1,12 @@
 """Changes to the log server and the flow collector. There is at most one of each."""
 
-import ssl
 from collections.abc import Mapping
 from typing import Any, Final
 
 from django.db import transaction
 
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.syslog import Receiver, parse_certificates, parse_server_host, tls_context
+from nfvportal.common.export.syslog import Receiver, parse_certificates, parse_server_host
 from nfvportal.portal.alarms.services import alarm_clear
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.models import AuditEntry
@@ -18,6 +17,7 @@ from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 from nfvportal.portal.notices.models import LogServer
+from nfvportal.sdk.tls import client_context
 
 FIELDS: Final = ("name", "protocol", "host", "port", "ca_certificate")
 LIST_URL: Final = LogServer().get_absolute_url()
@@ -82,8 +82,8 @@ def _clean(row: LogServer) -> None:
         raise InvalidInputError("ca_certificate", "must be empty without TLS")
     try:
         if row.ca_certificate:
-            tls_context(row.ca_certificate)
-    except ssl.SSLError as error:
+            client_context(row.ca_certificate)
+    except ValueError as error:
         raise InvalidInputError("ca_certificate", "is cut short, or no certificate") from error
     fields_clean(row)
     for other in LogServer.objects.exclude(pk=row.pk):

@@ -13,7 +13,7 @@ from django.db import models
 from django.db.models.functions import Now
 from django.utils import timezone
 
-from nfvportal.common.syslog import Receiver
+from nfvportal.common.export.syslog import Receiver
 from nfvportal.plugins.discovery import installed_names
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.fields import LostSecret, SealedJSONField

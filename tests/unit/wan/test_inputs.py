@@ -35,7 +35,7 @@ def test_an_empty_value_does_not_open_a_forward_to_everyone(admin):
 
 def test_long_lists_are_refused_before_their_items_are_read(admin, monkeypatch):
     calls = calls_of(monkeypatch, typed, "list_items")
-    assert "128" in post(admin, "zone-policies", 400, name="p", rules=["deny any to any"] * 100_000).text
+    assert "4000" in post(admin, "zone-policies", 400, name="p", rules=["deny any to any"] * 100_000).text
     assert "32" in str(add(admin, "port-forwards", 400, **CAMERA, sources=["192.0.2.1"] * 100_000))
     assert not calls
 

@@ -15,7 +15,7 @@ from zlib import crc32
 from apps.chains.agent.hosts.base import Instance
 from apps.chains.engine.nfs.monitor import Monitor
 from apps.chains.engine.programs.collector import Collector
-from nfvportal.common.ipfix import FlowRecord, IpfixWriter
+from nfvportal.common.export.ipfix import FlowRecord, IpfixWriter
 from nfvportal.datapath.plane.flow_table import KEY, KEY_BYTES, SharedFlowTable
 
 READ_EVERY_S: Final = 2.0

@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from nfvportal.common.ipfix import FlowRecord
+from nfvportal.common.export.ipfix import FlowRecord
 from nfvportal.datapath.linux.nft_state import counted_traffic, named_counters
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, named_set
 from nfvportal.datapath.linux.numbers import FLOWS_FORWARD, FLOWS_INPUT, FLOWS_OUTPUT, PROXY_MARK

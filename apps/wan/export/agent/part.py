@@ -16,10 +16,11 @@ from apps.wan.export.agent.denials import Denials
 from apps.wan.export.agent.paths import Collector, connection_to
 from apps.wan.shared.agent.part import GatewayState, Part
 from apps.wan.zones.engine.rules import PRESET_DENIALS, rule_key
+from nfvportal.agent import syslog_client
 from nfvportal.agent.log_spool import LOST, RECORDS_PER_S, LogSpool, records_in
 from nfvportal.agent.role import RoleContext, end_task
-from nfvportal.common import syslog
-from nfvportal.common.ipfix import IpfixWriter
+from nfvportal.common.export import syslog
+from nfvportal.common.export.ipfix import IpfixWriter
 from nfvportal.datapath.linux.nftables import NftTable
 
 READ_EVERY_S, SEND_EVERY_S = 0.1, 3.0
@@ -160,7 +161,7 @@ class LogsPart(_ExportPart):
             )
             for each in records
         ]
-        syslog.deliver(connection_to(server, socket.SOCK_STREAM, self.state), server, messages)
+        syslog_client.deliver(connection_to(server, socket.SOCK_STREAM, self.state), server, messages)
         self._server, self._lost_count = server, self._lost_count + lost_count
         if segment:
             segment.unlink()

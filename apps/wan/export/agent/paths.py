@@ -7,7 +7,8 @@ from typing import Final
 
 from apps.wan.shared.agent.name_servers import path_to, upstream_of
 from apps.wan.shared.agent.part import GatewayState
-from nfvportal.common.syslog import TIMEOUT_S, Receiver
+from nfvportal.agent.syslog_client import TIMEOUT_S
+from nfvportal.common.export.syslog import Receiver
 
 # Between datagrams, so that they do not overrun the collector's buffer.
 PAUSE_S: Final = 0.001

@@ -109,7 +109,7 @@ def test_malformed_networks_are_refused(names):
 
 
 def test_rules_that_expand_beyond_the_limit_are_refused():
-    with pytest.raises(InvalidInputError, match="once for each protocol"):
+    with pytest.raises(InvalidInputError, match="counts for each protocol"):
         settings_check("nfs[0]", "firewall", {"rules": [{"services": "tcp udp"}] * 2049})
 
 

@@ -37,6 +37,7 @@ WITHOUT_SITE = {
     "nfvportal/portal/fleet/portal_alarms.py": "the portal",
     "nfvportal/portal/jobs/each.py": "the portal",
     "nfvportal/portal/notices/checks.py": "a recipient",
+    "nfvportal/portal/notices/log_export.py": "the portal",
     "nfvportal/portal/notices/services.py": "a recipient",
     "nfvportal/server/automatic_backups.py": "the portal",
 }

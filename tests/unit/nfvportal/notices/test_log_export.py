@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from nfvportal.agent import log_spool
+from nfvportal.agent import log_spool, syslog_client
 from nfvportal.agent.log_spool import LogSpool, records_in
-from nfvportal.common import syslog
+from nfvportal.common.export import syslog
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.notices.log_export import logs_export
 from nfvportal.portal.notices.models import LogServer
@@ -62,7 +62,9 @@ def test_a_server_with_another_name_gets_nothing(tmp_path):
     near, far = socket.socketpair()
     with ThreadPoolExecutor(1) as pool, pytest.raises(OSError, match="Hostname mismatch"):  # noqa: PT012
         pool.submit(context.wrap_socket, far, server_side=True)
-        syslog.deliver(near, syslog.Receiver("siem.example", 6514, True, authority.certificate), [b"1 a"])
+        syslog_client.deliver(
+            near, syslog.Receiver("siem.example", 6514, True, authority.certificate), [b"1 a"]
+        )
 
 
 @pytest.mark.django_db

@@ -145,7 +145,7 @@ def test_the_search_offers_only_what_the_user_may_do() -> None:
     viewer, admin = user_make("vera", "viewer"), user_make("ada", "admin")
     assert search_tasks(viewer, "block websites", EVERY) == []
     assert search_pages(viewer, "audit", EVERY) == []
-    assert [hit.url for hit in search_pages(admin, "log audit", EVERY)] == ["/audit/"]
+    assert [hit.url for hit in search_pages(admin, "log audit", EVERY)] == ["/audit/", "/log-servers/"]
     assert [hit.url for hit in search_pages(viewer, "placement", EVERY)] == ["/chains/placement/"]
     assert search_tasks(admin, "the", EVERY) == []
 

@@ -1,21 +1,16 @@
-"""Sends records to a log server: JSON in RFC 5424 messages, over TLS (RFC 5425) or plain TCP (RFC 6587)."""
+"""Records for a log server: JSON in RFC 5424 messages, framed for TLS (RFC 5425) or plain TCP (RFC 6587)."""
 
-import contextlib
 import json
 import re
-import socket
-import ssl
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import lru_cache
 from typing import Annotated, Final
 
 from nfvportal.common.checks import flag_of
 from nfvportal.common.inputs.records import OMIT, pattern, whole
 
 WARNING, NOTICE, INFO = 4, 5, 6
-TIMEOUT_S: Final = 10.0
 # rsyslog cuts longer ones by default.
 MAX_MESSAGE_BYTES: Final = 8000
 _LOCAL_0, _LONG_VALUE_BYTES = 16, 300
@@ -49,36 +44,6 @@ def message_of(sender: str, kind: str, at_s: float, fields: Mapping[str, object]
         short = {name: value for name, value in fields.items() if len(_json(value)) <= _LONG_VALUE_BYTES}
         body = _json(short | {"omitted": [name for name in fields if name not in short]})
     return f"{len(head) + len(body)} {head}{body}".encode()
-
-
-def deliver(opened: socket.socket, receiver: Receiver, messages: Iterable[bytes]) -> None:
-    """Send messages over a new connection, and close it.
-
-    Syslog has no acknowledgement. But a server closes its end only after it has read ours, so this waits for that.
-
-    Raises:
-        OSError: some may not have arrived.
-    """
-    with contextlib.ExitStack() as stack:
-        stack.enter_context(opened).settimeout(TIMEOUT_S)
-        if not receiver.has_tls:
-            opened.sendall(b"".join(messages))
-            opened.shutdown(socket.SHUT_WR)
-            if opened.recv(1):
-                raise OSError("it answers, so it is no server for syslog over plain TCP")
-            return
-        secured = stack.enter_context(
-            tls_context(receiver.ca_certificate).wrap_socket(opened, server_hostname=receiver.host)
-        )
-        secured.sendall(b"".join(messages))
-        with contextlib.suppress(ssl.SSLEOFError):  # many close TCP without a last word in TLS
-            secured.unwrap()
-
-
-@lru_cache(maxsize=2)
-def tls_context(ca_certificate: str) -> ssl.SSLContext:
-    """Return the settings that check a server's certificate and name. Raises ``ssl.SSLError`` for a broken one."""
-    return ssl.create_default_context(cadata=ca_certificate or None)
 
 
 def _json(value: object) -> str:

@@ -1,0 +1,1 @@
+"""The formats in which logs and flows leave the product."""
