@@ -50,7 +50,7 @@ def _send_next(row: LogServer) -> bool:
             messages,
         )
     except OSError as error:
-        stored.update(error=str(error))
+        stored.update(error=error.strerror or str(error))
         words = f"The portal cannot send its logs to {row.host}: {error}. They wait until it can."
         if stored.exists():
             alarm_report(kind=NOT_DELIVERED, key=alarm_key(row), subject=row.name, words=words)

@@ -140,7 +140,7 @@ class LogsPart(_ExportPart):
                     await asyncio.to_thread(self._deliver, None)
                 problem = ""
             except OSError as error:
-                problem = str(error)
+                problem = error.strerror or str(error)
                 await asyncio.sleep(SEND_EVERY_S)
             self._note(problem, self._lost_count)
 
@@ -206,7 +206,7 @@ class FlowsPart(_ExportPart):
                     await asyncio.to_thread(self._export, collector)
                     lost_count = await asyncio.to_thread(self._counts.uncounted)
                 except OSError as error:
-                    problem = str(error)
+                    problem = error.strerror or str(error)
                 self._note(problem, lost_count)
 
     def _export(self, collector: Collector) -> None:

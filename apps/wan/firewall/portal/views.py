@@ -137,7 +137,7 @@ def _inbound(own: GatewayPanels) -> SitePanel:
         ("Exception", "Accepts", "Set by"),
         rows,
         "No exceptions.",
-        note="From providers, the gateway forwards only replies, port forwards and these exceptions. "
+        note="From providers, the gateway forwards only replies, published ports and these exceptions. "
         f"{remote}Its own ports {ports}.",
         warning=doubt,
         actions=own.actions(("Edit exceptions", "settings/inbound/")),
