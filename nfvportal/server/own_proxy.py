@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import socket
 import subprocess
 from pathlib import Path
@@ -12,9 +13,7 @@ from nfvportal.server.errors import SuperviseError
 from nfvportal.server.installation import CONNECTIONS_MAX, Server, certificate_command, proxy_site
 from nfvportal.server.setup import tool_path
 
-# Without workers, the whole proxy ends with a supervisor that is killed.
 _MAIN: Final = """daemon off;
-master_process off;
 pid "{folder}/nginx.pid";
 error_log stderr;
 events {{ worker_connections {connections}; }}
@@ -40,6 +39,7 @@ def proxy_prepare(server: Server, folder: Path) -> ProcessSpec:
     if not (server.tls / "certificate.pem").exists():
         server.tls.mkdir(mode=0o700, exist_ok=True)
         subprocess.run(certificate_command(server), check=True, capture_output=True)
+    folder.chmod(0o711)  # under root, nginx's workers have a user of their own
     buffers = "\n".join(f'{name}_temp_path "{folder}/{name}";' for name in _BUFFERS)
     main = _MAIN.format(folder=folder, connections=CONNECTIONS_MAX, buffers=buffers, site=proxy_site(server))
     (folder / "nginx.conf").write_text(main)
@@ -48,6 +48,7 @@ def proxy_prepare(server: Server, folder: Path) -> ProcessSpec:
         argv=(nginx, "-e", "stderr", "-c", str(folder / "nginx.conf")),
         env=os.environ,
         is_ready=lambda _: _listens(server.ports[1]),
+        death_signal=signal.SIGTERM,  # so that it ends its workers
     )
 
 
