@@ -1,5 +1,6 @@
 """The guided tasks of a site's Security tab, with real HTTPS and HTTP/3 clients."""
 
+import contextlib
 import re
 import socket
 import subprocess
@@ -106,11 +107,11 @@ def add_firewall_and_rules(operator):
 def assert_the_log_server_will_get_the_drops(bed):
     def queued():
         files = bed.agent_folder(GATEWAY).glob("**/log_spool/*")
-        return {
-            (each["kind"], each.get("nf"), each.get("signature"))
-            for path in files
-            for each in records_in(path)
-        }
+        records = []
+        for path in files:
+            with contextlib.suppress(FileNotFoundError):  # the agent renames the file that it fills
+                records += records_in(path)
+        return {(each["kind"], each.get("nf"), each.get("signature")) for each in records}
 
     wanted = {
         ("dropped", "web-filter", None),
@@ -147,9 +148,10 @@ def test_guests_lose_a_website_and_the_ips_joins_an_existing_firewall(bed, branc
     assert operator.rows("chains/chains") == []
 
     add_firewall_and_rules(operator)
-    operator.call("notifications/log-servers", name="stopped", host="127.0.0.1")
     block()
     revert = task(operator, branch, "Turn on intrusion prevention", rule_set="own")
+    operator.call("notifications/log-servers", name="stopped", host="127.0.0.1")
+    operator.wait_applied(GATEWAY)
     count = {"match": {"networks": ["guests"]}, "nfs": [{"name": "count", "type": "monitor"}]}
     operator.call("chains/chains", name="count", attachment=GATEWAY, rate_pps=500, **count)
     operator.apply("count")
