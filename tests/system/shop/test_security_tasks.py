@@ -1,6 +1,5 @@
 """The guided tasks of a site's Security tab, with real HTTPS and HTTP/3 clients."""
 
-import contextlib
 import re
 import socket
 import subprocess
@@ -109,7 +108,7 @@ def assert_the_log_server_will_get_the_drops(bed):
         files = bed.agent_folder(GATEWAY).glob("**/log_spool/*")
         records = []
         for path in files:
-            with contextlib.suppress(FileNotFoundError):  # the agent renames the file that it fills
+            with suppress(FileNotFoundError):  # the agent renames the file that it fills
                 records += records_in(path)
         return {(each["kind"], each.get("nf"), each.get("signature")) for each in records}
 
@@ -119,6 +118,7 @@ def assert_the_log_server_will_get_the_drops(bed):
         ("alert", "ips", "test worm"),
         ("blocked_name", None, None),
     }
+    assert is_answered("guests", BLOCKED)
     wait_until(lambda: wanted <= queued(), "each kind of record waits on the gateway")
 
 
