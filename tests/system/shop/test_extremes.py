@@ -55,11 +55,12 @@ VALUES = {
     "internet_classes": [[f"{name}={mode}" for name in SWITCHES] for mode in ("off", "headquarters")],
     "internet_targets": [many("192.0.2.10{}", 4)],
     "internet_inbound": [[ALL], many("tcp:1{}", 64)],
-    "rules": [["deny any to gateway", "deny any to any"], many("deny any to 10.30.{}.0/24", 128)],
+    "rules": [["deny any to gateway", "deny any to any"], many("deny any to internet tcp:1{}", 2000)],
     "dhcp_options": [[f"{number}=text:{'x' * 100}" for number in range(223, 255)]],
     "forwarded_domains": [many("d{}.test=10.20.0.53", 32)],
     "connection_helpers": [["ftp", "tftp", "sip", "pptp"]],
     "blocked_hosts": [many("02:00:00:00:ff:{:02x}", 256)],
+    "exits": [["extreme=wan1"]],
     "inbound_exceptions": [[ALL], many("tcp:1{}", 64)],
     "sources": [[ALL], many("10.30.{}.0/24", 32)],
 }
