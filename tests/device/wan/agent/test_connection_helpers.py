@@ -51,7 +51,7 @@ def test_passive_ftp_reaches_a_forwarded_server(ports, target_port, used):
         listener.bind((SERVER, port))
         listener.listen()
     forwards = (Forward("files", "tcp", *ports, SERVER, target_port),)
-    nft("-f", "-", text=forward_table(forwards, Surroundings(["wan0"], ["198.51.100.0/24"], [], [], [])))
+    nft("-f", "-", text=forward_table(forwards, Surroundings({"wan0": ["198.51.100.0/24"]}, [], [], [], [])))
     nft("-f", "-", text=OLDER_KERNEL)
     reconcile(helpers=("ftp",), forwards=forwards)
 
