@@ -24,14 +24,16 @@ def press(page: Page, role: Literal["button", "link"], name: str) -> None:
     page.keyboard.press("Enter")
 
 
-def is_restored(page, link):
-    """An alarm that opens reloads the page, which can swallow a key press."""
-    with suppress(PlaywrightError):
-        page.get_by_role("button", name=f"Restore {link}", exact=True).press("Enter", timeout=1000)
-    return page.get_by_role("button", name=f"Cut {link}", exact=True).is_visible()
+def is_mended(page, lab):
+    """A reload can swallow a key press, and a late update can turn the button into one that cuts the link again."""
+    broken = [link["name"] for link in lab.status()["links"] if link["fault"]]
+    for name in broken:
+        with suppress(PlaywrightError):
+            page.get_by_role("button", name=f"Restore {name}", exact=True).press("Enter", timeout=1000)
+    return not broken and "cannot reach" not in page.locator("#state .verdict").text_content()
 
 
-def cut_repair_undo(page: Page) -> None:
+def cut_repair_undo(page: Page, lab) -> None:
     """Cut both links, read who suffers, lead packets around, take that back, and mend the links."""
     verdict = page.locator("#state .verdict")
     page.get_by_role("tab", name="Lab").click()
@@ -58,9 +60,7 @@ def cut_repair_undo(page: Page) -> None:
     press(page, "button", "Remove protection")
     expect(verdict).to_contain_text("cannot reach")
     page.get_by_role("tab", name="Lab").click()
-    for link in CUTS:
-        wait_until(partial(is_restored, page, link), f"{link} is restored", every_s=1)
-    expect(verdict).not_to_contain_text("cannot reach")
+    wait_until(partial(is_mended, page, lab), "both links are restored", every_s=1)
 
 
 @pytest.mark.skipif(chromium_path() is None, reason=MISSING)
@@ -92,7 +92,7 @@ def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone() -> Non
         page.get_by_role("link", name="Reset simulation").click()
         expect(page.locator('.wire[data-state="up"]')).to_have_count(9)
 
-        cut_repair_undo(page)
+        cut_repair_undo(page, lab)
         page.get_by_role("tab", name="History").click()
         page.locator("#history summary").click()
         for words in (
