@@ -17,7 +17,7 @@ from tests.system.walk.steps import draw_jump
 pytestmark = [pytest.mark.django_db, pytest.mark.slow]
 UPLINKS = {(site, n): uplink_ends(site, n)[0] for site in SITES for n in ports(site)}
 INVENTORY = {
-    "sites": [{"name": site} for site in (*SITES, BACKUP)],
+    "sites": [{"name": site, "time_zone": "UTC"} for site in (*SITES, BACKUP)],
     "interfaces": [
         {"device": site, "name": f"wan{n}", "addresses": [f"{address}/30"]}
         for (site, n), address in (UPLINKS | {(BACKUP, 1): BACKUP_ADDRESS}).items()

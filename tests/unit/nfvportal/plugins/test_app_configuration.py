@@ -86,6 +86,20 @@ def restore(text, secrets):
     return document
 
 
+def choose_an_uplink_and_serve_time():
+    exported = config_export()
+    (address,) = exported["wan.public_addresses"]
+    gateway, uplink = address["gateway"], address["uplink"]
+    (settings,) = (each for each in exported["wan.lan_settings"] if each["gateway"] == gateway)
+    forward = {"gateway": gateway, "name": "web", "ports": "80", "target": "10.7.20.8", "only_on": uplink}
+    apply(
+        {
+            "wan.lan_settings": [settings | {"exits": [f"guests={uplink}"], "serves_time": True}],
+            "wan.port_forwards": [forward],
+        }
+    )
+
+
 def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
     actor = SystemActor("operator")
     secrets = {
@@ -99,6 +113,7 @@ def test_a_portal_with_every_kind_of_object_survives_the_round_trip(tmp_path):
         seed_demo(tmp_path, "branch+datacenter+control")
         wan_fill(actor)
         lan_fill(actor)
+        choose_an_uplink_and_serve_time()
         chains_fill(actor)
         apply({"slices.slices": [SLICE]})
         secrets |= mptcp_fill(actor) | cluster_fill(actor)
