@@ -1,4 +1,4 @@
-"""Set-up of a checkout: ``setup.py run|test|vm|loops|lock|clean``. Standard library only; run through ``setup.sh``.
+"""Set-up of a checkout: ``setup.py run|test|vm|container|loops|lock|clean``. Standard library only; see ``setup.sh``.
 
 ``run`` makes the virtual environment from ``requirements/base.txt`` and fetches the front-end files by
 ``package-lock.json``; ``test`` does the same from ``requirements/dev.txt`` and wants Chromium too; ``vm`` adds QEMU

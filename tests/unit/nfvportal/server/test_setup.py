@@ -198,4 +198,4 @@ def test_wrong_use_is_told() -> None:
         capture_output=True,
     )
     assert answer.returncode == 2
-    assert "run|test|vm|loops|lock|clean" in answer.stderr
+    assert "run|test|vm|container|loops|lock|clean" in answer.stderr
