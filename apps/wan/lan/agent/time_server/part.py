@@ -1,6 +1,6 @@
 """Lets the system's chrony answer the site's networks. It also keeps the gateway's own clock.
 
-chrony forgets what it is told at run time, so the part asks again in every pass.
+chrony loses run-time settings when it restarts, so the part applies them in every pass.
 """
 
 import asyncio
