@@ -145,6 +145,7 @@ MANIFEST = AppManifest(
                 "conntrackd": "conntrackd",
                 "openssl": "openssl",
                 "dnsmasq": "dnsmasq-base",
+                "dhcpcd": "dhcpcd-base",
                 "unbound": "unbound",
                 "ping": "iputils-ping",
                 "ddclient": "ddclient",
@@ -154,7 +155,7 @@ MANIFEST = AppManifest(
             requires="Tunnels: `wireguard-tools`, and `wireguard-go` without kernel WireGuard. "
             "Standby: `keepalived`, `openssl`, `conntrackd`. LAN networks: `dnsmasq-base`. Web filters: `unbound`. "
             "Dynamic DNS: `ddclient`, `libio-socket-ssl-perl`, `bind9-dnsutils`. BGP: `bird2`. Time: `chrony`. "
-            "Schedules: `tzdata`. "
+            "Schedules: `tzdata`. Delegated IPv6 prefixes: `dhcpcd-base`. "
             "IPsec: `charon-systemd`, `libstrongswan-standard-plugins`. TCP proxy: kernel MPTCP, `nft_tproxy`. "
             "Disjoint paths: `nftables`.",
         ),

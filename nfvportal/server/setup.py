@@ -54,6 +54,7 @@ TEST_TOOLS: dict[str, tuple[str, str]] = {
     "bird": ("bird2", "BGP on gateways is not tested"),
     "charon-systemd": ("charon-systemd", "IPsec peers are not tested"),
     "dnsmasq": ("dnsmasq-base", "DHCP on gateways is not tested"),
+    "dhcpcd": ("dhcpcd-base", "delegated IPv6 prefixes are not tested"),
     "unbound": ("unbound", "names that are blocked behind a CNAME are not tested"),
     "chromium": ("chromium", "ECH is not tested: the headless shell lacks the browser's own resolver"),
     "ddclient": ("ddclient", "dynamic DNS is not tested"),
@@ -91,12 +92,13 @@ CONTAINER_TOOLS = {
 }
 # Program -> Debian packages. They are unpacked into the virtual environment: Debian 12 has Suricata only in its
 # backports, and installing it would change the system's package sources and start a service.
-# chrony and rsyslog would take over the system's own time and log.
+# chrony and rsyslog would take over the system's own time and log, and dhcpd would serve its network.
 UNPACKED_TOOLS = {
     "suricata": "suricata",
     "ndpiReader": "libndpi-bin",
     "chronyd": "chrony",
     "chronyc": "chrony",
+    "dhcpd": "isc-dhcp-server",
     "rsyslogd": "rsyslog rsyslog-gnutls",
 }
 # Package -> those that it needs here, but does not depend on.

@@ -7,15 +7,17 @@ from itertools import product
 from statistics import median
 
 from nfvportal.server.bench.rows import BenchOptions, Row
+from tests.bed.dhcpv6 import delegating
 from tests.bed.faults import cut
 from tests.bed.network import on
 from tests.bed.offline_wan import FIBER, offline_wan, public_address, wait_proxy
-from tests.bed.traffic import receive, transfer
-from tests.bed.wan_specs import HEADQUARTERS, SERVER, UNREACHABLE
+from tests.bed.traffic import connection, receive, transfer
+from tests.bed.wan_specs import HEADQUARTERS, ROLE, SERVER, UNREACHABLE
 from tests.support.waiting import wait_until
 
 REPETITIONS = 5
 FAILOVER_GOAL_MS, BONDING_GOAL = 1000.0, 1.7
+IPV6_FAILOVER_GOAL_MS, SERVER_6 = 2000.0, "2001:db8:ff::6"
 SLOW_MBPS, PING_RISE_GOAL_MS = 5, 20
 PEERS = {"host": f"{SERVER} via 10.1.1.1", "net": f"{FIBER} dev fiber"}
 LINK_MBPS, DOWNLOAD_BYTES = 20, 10_000_000
@@ -53,6 +55,7 @@ def internet_rows(options: BenchOptions) -> list[Row]:
     detail = {"local_mbps": local_mbps, "bonded_mbps": bonded_mbps}
     return [
         *rows,
+        _ipv6_failover_row(count),
         Row(
             "bonded_download_of_local",
             bonded_mbps / local_mbps,
@@ -133,6 +136,33 @@ def _failover_ms(wan, target: str, state: str, phase_s: float) -> int:
         elapsed_s = time.monotonic() - began_s
         time.sleep(2)  # a shorter outage would be learned as a stall
     return round(1000 * elapsed_s)
+
+
+def _ipv6_failover_row(count: int) -> Row:
+    """Return the same for a network with a delegated prefix, which the second provider translates."""
+    dhcp = {"first": "10.1.1.100", "last": "10.1.1.199", "lease_minutes": 60}
+    network = {"name": "lan", "interface": "lan0", "address": "10.1.1.1/24", "dhcp": dhcp, "ipv6_subnet": 0}
+    times_ms = []
+
+    def leaves_in(prefix: str) -> bool:
+        with connection("host", "net", SERVER_6, 443, wait_s=0.02) as (_, far):
+            return far is not None and far.getpeername()[0].startswith(prefix)
+
+    with offline_wan() as wan, delegating("net", fiber=("a-gw", "eth1"), lte=("a-gw", "eth2")) as providers:
+        on("net", f"ip address add {SERVER_6} dev lo")
+        providers.delegate(fiber="2001:db8:a::/56", lte="2001:db8:b::/56")
+        wan.configure("local", targets=[SERVER], lan={"networks": [network]})
+        wait_until(lambda: "2001:db8:b::/56" in str(wan.branch.state(ROLE)), "both providers have delegated")
+        for at in range(count):
+            wait_until(lambda: leaves_in("2001:db8:a:"), "the preferred provider is active")
+            time.sleep(2 + at / count)
+            with cut("net", "fiber"):
+                began_s = time.monotonic()
+                assert any(leaves_in("2001:db8:b:") for _ in range(1000)), "no failover"
+                times_ms.append(round(1000 * (time.monotonic() - began_s)))
+                time.sleep(2)
+    spread = min(times_ms), max(times_ms)
+    return Row("ipv6_failover", median(times_ms), "ms", IPV6_FAILOVER_GOAL_MS, "lower", count, spread)
 
 
 def _download_mbps() -> float:

@@ -35,7 +35,7 @@ def views_of(lan: LanSpec, network: Network) -> dict[str, View]:
     first, views = VIEW_PORTS[_PER_NETWORK * lan.networks.index(network)], {}
     # A remote device sends all its queries here, also those for what it reaches without the tunnel.
     least = Access.PUBLIC if network.device == REMOTE_INTERFACE else Access.NONE
-    granted = name_access(network.name, network.zone, network.prefixes, lan.rules, lan)
+    granted = name_access(network.name, network.zone, network.fixed_prefixes, lan.rules, lan)
     for prefix, access in ((prefix, own | least) for prefix, own in granted.items()):
         filters = filters_of(lan, network) if Access.PUBLIC in access else ()
         is_redirected = access is not Access.NONE and (bool(filters) or access is not Access.ALL)

@@ -15,6 +15,7 @@ from apps.wan.lan.engine.values import (
     parse_forwarded_domain,
     parse_gateway_address,
     parse_label,
+    parse_suffix,
 )
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.zones.engine.rules import MAX_RULES, PEOPLE, TRUSTED, ZONES, Endpoint, ZoneRule, parse_rule
@@ -34,7 +35,7 @@ from nfvportal.common.inputs.records import (
     whole,
     word,
 )
-from nfvportal.common.inputs.services import Service, ports_text
+from nfvportal.common.inputs.services import Service, parse_services, ports_text
 from nfvportal.common.inputs.values import parse_mac
 from nfvportal.common.name_lists import NameFilter, parse_list_versions
 
@@ -50,6 +51,9 @@ MAX_FORWARDS: Final = 2048
 # Hosts, and destinations, in one usage report.
 MAX_TALKERS: Final = 50
 MAX_VLAN: Final = 4094
+# The size of the IPv6 prefix that a gateway asks its providers for, and the last of its subnets.
+REQUESTED_LENGTH, MAX_IPV6_SUBNET = 56, 255
+MAX_OPEN_PORTS: Final = 16
 NTP_PORT: Final = 123
 LEASE_MINUTES: Final = (2, 43_200)
 PROVIDERS, HEADQUARTERS = "providers", "headquarters"
@@ -59,6 +63,7 @@ HELPERS: Final = {"ftp": ("tcp", 21), "tftp": ("udp", 69), "sip": ("both", 5060)
 _TIME_ZONE: Final = re.compile(r"(?:[\w+-]{1,30}(?:/[\w+-]{1,30}){0,2})?", re.ASCII)
 _IPV4_OR_NONE: Final = or_empty(address(4))
 _PORT: Final = whole(1, 65_535)
+_GATEWAY_6: Final = or_empty(partial(parse_gateway_address, version=6))
 
 
 def _site_prefixes(path: str, value: object) -> dict[str, tuple[str, ...]]:
@@ -79,6 +84,11 @@ def is_mac(host: str) -> bool:
     return host.count(":") == 5 and "::" not in host
 
 
+def parse_open_ports(field: str, value: object) -> str:
+    """Return TCP and UDP services in their canonical form."""
+    return " ".join(map(str, parse_services(field, str(value), MAX_OPEN_PORTS, without_ports=())))
+
+
 def device_name(interface: str, vlan: int | None) -> str:
     """Return the interface that carries a network's untagged packets."""
     return f"{interface}.{vlan}" if vlan else interface
@@ -96,15 +106,24 @@ class Dhcp:
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """A LAN network. The addresses are the gateway's, with their length; ``vlan`` is 0 if it is untagged."""
+    """A LAN network. The addresses are the gateway's, with their length; ``vlan`` is 0 if it is untagged.
+
+    Args:
+        ipv6_subnet: its number in the prefixes that providers delegate.
+        inspected_prefix: if the site has chains, the delegated prefix that they know. It takes no other.
+        delegated: the address in that subnet. Only the agent fills it in.
+    """
 
     name: Annotated[str, parse_label]
     interface: Annotated[str, interface_of]
     address: Annotated[str, partial(parse_gateway_address, version=4)]
     zone: Annotated[str, choice(*ZONES)] = TRUSTED
     vlan: Annotated[int, whole(0, MAX_VLAN), OMIT] = 0
-    address6: Annotated[str, or_empty(partial(parse_gateway_address, version=6)), OMIT] = ""
+    address6: Annotated[str, _GATEWAY_6, OMIT] = ""
     dhcp: Annotated[Dhcp | None, record(Dhcp), OMIT] = None
+    ipv6_subnet: Annotated[int | None, whole(0, MAX_IPV6_SUBNET), OMIT] = None
+    inspected_prefix: Annotated[str | None, or_empty(prefix(6)), OMIT] = None
+    delegated: Annotated[str, _GATEWAY_6, OMIT] = ""
 
     @property
     def device(self) -> str:
@@ -114,12 +133,22 @@ class Network:
     @property
     def addresses(self) -> tuple[str, ...]:
         """The gateway's addresses."""
-        return tuple(filter(None, (self.address, self.address6)))
+        return tuple(filter(None, (self.address, self.address6, self.delegated)))
 
     @property
     def prefixes(self) -> tuple[str, ...]:
         """Its prefixes, that of IPv4 first."""
         return tuple(map(network_of, self.addresses))
+
+    @property
+    def fixed_prefixes(self) -> tuple[str, ...]:
+        """Those that no provider changes."""
+        return tuple(network_of(each) for each in (self.address, self.address6) if each)
+
+    @property
+    def delegated_prefix(self) -> str:
+        """The one that a provider has delegated; may be empty."""
+        return self.delegated and network_of(self.delegated)
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +158,8 @@ class Host:
     mac: Annotated[str, parse_mac]
     address: Annotated[str, address(4)]
     name: Annotated[str, or_empty(parse_label), OMIT] = ""
+    ipv6_suffix: Annotated[str, or_empty(parse_suffix), OMIT] = ""
+    ipv6_open_ports: Annotated[str, parse_open_ports, OMIT] = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,6 +250,7 @@ class LanSpec:
         groups: those that ``rules`` name.
         time_zone: of the site, if a rule has a schedule.
         exits: the first that contains a host applies.
+        client_id: for DHCPv6. A standby or a replacement has the same one, and so gets the same prefixes.
     """
 
     networks: Annotated[tuple[Network, ...], items(record(Network), 0, MAX_NETWORKS), OMIT] = ()
@@ -243,6 +275,7 @@ class LanSpec:
     ] = ()
     exits: Annotated[tuple[Exit, ...], items(record(Exit), 0, MAX_PUBLIC_ADDRESSES + MAX_NETWORKS), OMIT] = ()
     serves_time: Annotated[bool, flag_of, OMIT] = False
+    client_id: Annotated[str, pattern(re.compile("[0-9a-f]{32}"), "32 hexadecimal digits"), OMIT] = "0" * 32
 
     @property
     def has_resolver(self) -> bool:

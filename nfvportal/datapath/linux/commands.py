@@ -22,6 +22,7 @@ PACKAGES: Final = {
     "nft": "nftables",
     "ssh-keygen": "openssh-client",
     "wg": "wireguard-tools",
+    "dhcpcd": "dhcpcd-base",
     "dnsmasq": "dnsmasq-base",
 }
 

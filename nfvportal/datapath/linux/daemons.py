@@ -4,6 +4,7 @@ import secrets
 import signal
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from nfvportal.datapath.linux.commands import (
@@ -38,24 +39,27 @@ class Daemon:
         can_reload: whether it reads its settings again on SIGHUP.
         is_urgent: as of ``start_outside``.
         forks: whether it puts itself into the background, and writes its process ID.
+        stop_signal: ends it.
     """
 
     def __init__(
         self,
         package: str,
         state_dir: Path,
-        command: str,
+        command: str | Sequence[str],
         *,
         can_reload: bool = False,
         is_urgent: bool = False,
         forks: bool = True,
+        stop_signal: int = signal.SIGTERM,
     ) -> None:
-        self._forks = forks
+        self._forks, self._stop_signal = forks, stop_signal
         self._child: DetachedProcess | None = None
         self._package, self._can_reload, self._is_urgent = package, can_reload, is_urgent
         stem = state_dir.absolute() / package
         self._settings, self._pid = stem.with_suffix(".conf"), stem.with_suffix(".pid")
-        self._command = [word.format(stem) for word in command.split()]
+        words = command.split() if isinstance(command, str) else command
+        self._command = [word.format(stem) for word in words]
 
     @property
     def settings(self) -> str:
@@ -77,7 +81,7 @@ class Daemon:
         process = self._running()
         if settings != self.settings:
             if process and not (settings and self._can_reload):
-                process.send_signal(signal.SIGTERM)
+                process.send_signal(self._stop_signal)
                 if not process.has_ended(COMMAND_TIMEOUT_S):
                     raise OSError(f"{self._package} did not end; see the system log")
                 process = None

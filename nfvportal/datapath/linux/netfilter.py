@@ -132,7 +132,9 @@ def delete_connections(mark: int) -> None:
         CONNECTION_MARK_MASK, b"\xff" * 4
     )
     with netfilter_socket() as opened:
-        _request(opened, pack_message(DELETE_CONNECTION, NLM_ACK, _HEADER.pack(socket.AF_INET, 0) + selector))
+        _request(
+            opened, pack_message(DELETE_CONNECTION, NLM_ACK, _HEADER.pack(socket.AF_UNSPEC, 0) + selector)
+        )
 
 
 def _name(kind: int, text: str) -> bytes:

@@ -6,7 +6,7 @@ Where a rule may or may not apply, the interpreter asks its caller, which can so
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import replace
-from ipaddress import IPv4Address, IPv6Address
+from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Any, Final
 
 from nfvportal.datapath.linux.nft_expressions import (
@@ -259,7 +259,9 @@ class Interpreter:
             else (packet.destination, packet.destination_port)
         )
         before = address, port
-        if "addr" in body:
+        if isinstance(target := body.get("addr"), dict) and "prefix" in target:
+            address = _in_prefix(address, target["prefix"], body)
+        elif "addr" in body:
             value = expressions.value(body["addr"])
             value, port = value if isinstance(value, tuple) else (value, port)
             address = self._address(value)
@@ -298,6 +300,14 @@ class Interpreter:
 
     def _address(self, value: int) -> str:
         return str(IPv4Address(value) if self._state.packet.version == 4 else IPv6Address(value))
+
+
+def _in_prefix(address: str, prefix: Json, body: Json) -> str:
+    """Return an address with another prefix. Without the flag ``netmap``, the kernel selects the rest by a hash."""
+    if "netmap" not in body.get("flags", ()):
+        raise UnknownError("the selection of an address from a prefix")
+    network = ip_network((prefix["addr"], prefix["len"]))
+    return str(network[int(ip_address(address)) % network.num_addresses])
 
 
 def _port_in(ports: Any, port: int, expressions: Expressions) -> int:

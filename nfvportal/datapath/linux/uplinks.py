@@ -8,7 +8,7 @@ import json
 import socket
 import struct
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address, ip_interface
 from typing import Final, Literal, NamedTuple
 
@@ -23,6 +23,7 @@ TUNNEL_KINDS: Final = (b"wireguard", b"tun", b"vxlan")
 RTA_MULTIPATH, NHA_GROUP = 9, 2
 IFF_LOOPBACK, IFF_POINTOPOINT = 0x8, 0x10
 UNSTABLE_6: Final = 0x01 | 0x08 | 0x20 | 0x40  # temporary, duplicate, deprecated, tentative
+_ANY_LINK_LOCAL: Final = "fe80::1/64"
 _LINK: Final = struct.Struct("=BBHiII")
 _ADDRESS: Final = struct.Struct("=BBBBI")
 _ROUTE: Final = struct.Struct("=BBBBBBBBI")
@@ -68,6 +69,15 @@ def find_uplink(interface: str, destination: str = INTERNET[4], router: str = ""
     with _Kernel() as kernel, contextlib.suppress(OSError):  # it may vanish at any moment
         for port in kernel.ports(socket.if_nametoindex(interface)):
             return _uplink(kernel, port, destination, router)
+    return None
+
+
+def find_ipv6_router(interface: str, router: str = "") -> Uplink | None:
+    """Do what ``find_uplink`` does for IPv6, also if the interface has only a link-local address. It has no source."""
+    with _Kernel() as kernel, contextlib.suppress(OSError):
+        for port in kernel.ports(socket.if_nametoindex(interface)):
+            found = _uplink(kernel, port._replace(addresses=[_ANY_LINK_LOCAL]), INTERNET[6], router)
+            return found and replace(found, source="")
     return None
 
 

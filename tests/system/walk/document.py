@@ -11,6 +11,7 @@ from tests.system.walk.state import (
     FOR_B,
     FOR_HOST,
     FOR_NETWORK,
+    HTTP,
     LAB,
     LAPTOP,
     LATER,
@@ -25,6 +26,7 @@ from tests.system.walk.state import (
     WEB_6,
     address,
     forward_port,
+    is_delegated,
     mac_of,
     plugged,
 )
@@ -57,7 +59,8 @@ GATEWAY_DEFAULTS = {
     "internet_balances": True,
 }
 DEFAULTS = {
-    "wan.networks": {"zone": "trusted", "address6": ""},
+    "wan.networks": {"zone": "trusted", "address6": "", "ipv6_subnet": None},
+    "wan.dhcp_reservations": {"ipv6_suffix": "", "ipv6_open_ports": ""},
     "wan.site_pairs": {
         "headquarters_rank": 0,
         "has_tcp_proxy": False,
@@ -169,6 +172,7 @@ def document(state):
         roles = ["chains.classifier", "chains.server"] * bool(own["attachment"]) + ["wan.gateway"]
         add("devices", name=site, site=site, kind="gateway", roles=roles)
         for name in filter(own.get, "ab"):
+            delegated = is_delegated(state, site + name)
             four, six = (address(state, site + name, version, last=1) for version in (4, 6))
             add(
                 "wan.networks",
@@ -176,7 +180,8 @@ def document(state):
                 name=name,
                 interface=f"lan{name}",
                 address=f"{four}/24",
-                address6=f"{six}/64" if six else "",
+                address6=f"{six}/64" if six and not delegated else "",
+                ipv6_subnet=own[name]["subnet"] if delegated else None,
                 zone=own[name]["zone"],
             )
             add(
@@ -184,6 +189,8 @@ def document(state):
                 gateway=site,
                 mac=mac_of(site + name),
                 address=address(state, site + name),
+                ipv6_suffix="::10" * delegated,
+                ipv6_open_ports=f"tcp:{HTTP}" * delegated,
             )
         add(
             "wan.zone_policies",

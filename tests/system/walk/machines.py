@@ -1,7 +1,7 @@
 """The walk's topology. Agents reach the portal through their uplinks.
 
 b1a, b1b -- b1 =wan1..3=+       +- web       A host is named after its site and network.
-b2a, b2b -- b2 =wan1..3=+- net -+- portal    A branch's wan2 is behind NAT, and only wan1 has IPv6.
+b2a, b2b -- b2 =wan1..3=+- net -+- portal    A branch's wan2 is behind NAT, and wan1 has IPv6, as has wan3 of b1.
 hqa, hqb -- hq =wan1..2=+                    Each gateway has an appliance, which drops the port ``UDP``.
 
 ``net`` is each provider's router, and routes the sites' addresses to a gateway to probe it. All ports have GRO and TSO.
@@ -16,6 +16,7 @@ from collections import Counter
 from pathlib import Path
 
 from nfvportal.datapath.linux.syscalls import offloads_on
+from tests.bed.dhcpv6 import accept_only, dhcpd_command
 from tests.bed.network import (
     NAME_SERVER,
     add_machines,
@@ -33,6 +34,7 @@ from tests.bed.processes import run
 from tests.system.walk.state import (
     BACKUP,
     BACKUP_ADDRESS,
+    DELEGATIONS,
     FIRST,
     FOR_NETWORK,
     HOSTS,
@@ -112,6 +114,9 @@ def cable(bed):
     options = "--no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/#/"
     options += f" --address=/www.example/blocked.test/{WEB}"
     bed.start("net", "dnsmasq", *options.split())
+    prefixes = {f"b1-wan{n}": prefix for n, prefix in DELEGATIONS.items()}
+    bed.start("net", *dhcpd_command("net", bed.portal.folder, prefixes))
+    accept_only("net", {"b1-wan3": DELEGATIONS[3]})
     _add_spares()
     interfaces.append({"device": BACKUP, "name": "wan1", "addresses": [f"{BACKUP_ADDRESS}/30"]})
     for machine in (*SITES, *HOSTS, BACKUP, STANDBY, "net", "web"):
@@ -165,10 +170,9 @@ def _add_appliance(site):
 
 def plug(site, n):
     script = f"ip link set wan{n} up; ip route replace default via {uplink_ends(site, n)[1]} metric {n}00"
-    if n == 1:
-        script += (
-            "; ip address replace fe80::2/64 dev wan1 nodad; ip route replace default via fe80::1 dev wan1"
-        )
+    if n == 1 or (site, n) == ("b1", 3):
+        script += f"; ip address replace fe80::2/64 dev wan{n} nodad"
+        script += f"; ip route replace default via fe80::1 dev wan{n} metric {n}024"
     sh(site, script)
 
 
@@ -178,6 +182,9 @@ def _route_to(site, n):
     if n == 1:
         ip("net", f"address replace fe80::1/64 dev {site}-wan1 nodad")
         ip("net", f"route replace 2001:db8:{SITES[site]}::/48 via fe80::2 dev {site}-wan1")
+    elif (site, n) == ("b1", 3):
+        ip("net", "address replace fe80::1/64 dev b1-wan3 nodad")
+        ip("net", f"route replace {DELEGATIONS[3]} via fe80::2 dev b1-wan3")
 
 
 def follow(before, after):

@@ -1,6 +1,6 @@
 """What the manual says of each flow. It imports nothing from the product.
 
-Sources: ``docs/wan/{lan,rules,addresses,internet,routing,remote-access,ipsec}.md``
+Sources: ``docs/wan/{lan,rules,addresses,ipv6,internet,routing,remote-access,ipsec}.md``
 and ``docs/chains/{attachment,concepts}.md``.
 """
 
@@ -33,9 +33,11 @@ from tests.system.walk.state import (
     address,
     exit_line,
     forward_port,
+    is_delegated,
     is_managed,
     laptop_endpoint,
     network,
+    outside_addresses,
     public,
     uplink_ends,
     working,
@@ -98,6 +100,8 @@ class Model:
         for client in (each for each in HOSTS if network(state, each)):
             if network(state, client)["ipv6"] == "global":
                 found[Flow("web", WEB_6, address(state, client, 6), "tcp", TCP)] = Outcome(None)
+            if is_delegated(state, client) and address(state, client, 6):
+                found |= self.to_open_port(client)
             for service in (("tcp", TCP), ("udp", 53, "dns"), ("udp", 53, "blocked dns")):
                 flow = Flow(client, address(state, client), address(state, client, last=1), *service)
                 found[flow] = self.to_gateway(flow)
@@ -117,6 +121,15 @@ class Model:
             found |= self.with_peer(services)
         found |= self.to_lab() | self.to_further_address()
         return {flow: outcome for flow, outcome in found.items() if outcome.server != "?"}
+
+    def to_open_port(self, host):
+        """Only that port of a host with a delegated prefix answers, through each provider."""
+        inner, found = Flow("web", WEB_6, address(self.state, host, 6), "tcp", HTTP), {}
+        opened = Outcome(host if self.allow(("b1",), inner, host, True) else None, (WEB_6,))
+        for outside in outside_addresses(self.state, host).values():
+            found[inner._replace(destination=outside)] = opened
+            found[inner._replace(destination=outside, port=TCP)] = Outcome(None)
+        return found
 
     def to_lab(self):
         """A network behind a router belongs to that router's network. Chains know networks by their prefixes."""
@@ -217,6 +230,8 @@ class Model:
         names = ["internet", "list:web", "addresses:web"] if end == "web" else [f"site:{end[:2]}"]
         if end != "web":
             names += [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
+        if end[:2] == site and is_delegated(self.state, end):
+            names.append(address(self.state, end))
         return word in ("any", its_address, *names, *PEOPLE * ((site, end) == ("b1", LAPTOP)))
 
     def rules_from(self, site, flow, is_for_names=False):
@@ -323,6 +338,9 @@ class Model:
         sites = self.path(flow.client[:2], server[:2])
         if len(sites) > 1 and any(self.state.get(f"{site}.deleted") for site in sites):
             return Outcome(None)
+        has_delegated = any(is_delegated(self.state, end) for end in (flow.client, server))
+        if len(sites) > 1 and ":" in flow.source and has_delegated:
+            return Outcome(None)
         is_allowed = self.allow(sites, flow, server) and (len(sites) < 3 or self.state["hq.connects"])
         if (
             is_allowed
@@ -338,6 +356,11 @@ class Model:
             return Outcome("?" if self.allow((site,), flow, "web") else None)
         classes = self.state.get(f"{site}.classes", {})
         mode = classes.get({UDP: "voice", TCP: "bulk"}.get(flow.port), self.state[f"{site}.internet"])
+        if ":" in flow.source and is_delegated(self.state, flow.client):
+            lines = outside_addresses(self.state, flow.client)
+            chosen = lines.get(exit_line(self.state)) if flow.client == "b1a" else None
+            passes = mode == "local" and lines and self.allow((site,), flow, "web")
+            return Outcome("web" if passes else None, (chosen,) if chosen else tuple(lines.values()), (site,))
         if ":" in flow.source:  # the gateway's own IPv6 route leads over wan1
             is_routed = mode == self.state[f"{site}.internet"] == "local" and 1 in working(self.state, site)
             passes = is_routed and flow.source.startswith("2001:") and self.allow((site,), flow, "web")

@@ -27,6 +27,8 @@ PEER, PEER_HOST, PEER_NAME = "partner-host", "172.30.0.10", "peer:acme"
 
 # At b1: two further addresses on wan1, and a network behind the host b1a.
 FOR_NETWORK, FOR_HOST, LAB, LAB_HOST = "198.18.0.1", "198.18.0.2", "10.11.50.0/24", "10.11.50.10"
+# What the providers of b1 delegate, by line. A network whose "ipv6" is DELEGATED has its port HTTP open.
+DELEGATED, DELEGATIONS = "delegated", {1: "2001:db8:11::/56", 3: "2001:db8:113::/56"}
 # What ends a rule whose schedule applies all the time, or not during the walk.
 NOW, LATER = "during now", "during later"
 
@@ -69,8 +71,24 @@ def address(state, host, version=4, last=10):
         return PEER_HOST
     if not (own := network(state, host)) or (version == 6 and not own["ipv6"]):
         return None
-    six = "2001:db8:{}:{}::{}" if own["ipv6"] == "global" else "fd00:{}:{}::{}"
+    if version == 6 and is_delegated(state, host) and state["b1.internet"] != "local":
+        return None
+    six = "fd00:{}:{}::{}" if own["ipv6"] is True else "2001:db8:{}:{}::{}"
     return ("10.{}.{}.{}" if version == 4 else six).format(SITES[host[:2]], own["subnet"], last)
+
+
+def is_delegated(state, host):
+    return (network(state, host) or {}).get("ipv6") == DELEGATED
+
+
+def asks_for_prefixes(state):
+    return state["b1.internet"] == "local" and any(is_delegated(state, host) for host in HOSTS)
+
+
+def outside_addresses(state, host):
+    """Return line -> the IPv6 address that a host with a delegated prefix has through it."""
+    own = address(state, host, 6).removeprefix(DELEGATIONS[1][:-5])
+    return {n: DELEGATIONS[n][:-5] + own for n in working(state, "b1") if n in DELEGATIONS}
 
 
 def laptop_endpoint(state):
@@ -146,6 +164,8 @@ def is_valid(state):
         for site in SITES
         for slot in (1, 2)
     ):
+        return False
+    if asks_for_prefixes(state) and 1 not in state["b1.uplinks"]:  # the hosts' addresses are static
         return False
     if is_managed(state, "hq") and not state["hq.uplinks"]:
         return False

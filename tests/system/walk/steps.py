@@ -12,6 +12,7 @@ import random
 from tests.system.walk.state import (
     BRANCHES,
     CHAINS,
+    DELEGATED,
     EXCEPTING,
     FIRST,
     FOR_B,
@@ -88,7 +89,7 @@ def draw_value(dice, state, site, name):
             new = {
                 "subnet": pick((1, 2) if name == "a" else (3, 4)),
                 "zone": pick(ZONES),
-                "ipv6": pick((True, False, "global")),
+                "ipv6": pick((True, False, "global", *[DELEGATED] * 2 * (site == "b1"))),
             }
             field = pick(["subnet", "ipv6"] + ["zone"] * 2 * (name == "b"))
             return old | {field: new[field]} if old else new

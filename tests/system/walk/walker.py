@@ -30,6 +30,7 @@ from tests.system.walk.portal import RefusedError, until
 from tests.system.walk.state import (
     BRANCHES,
     CHAINS,
+    DELEGATIONS,
     FIRST,
     FOR_HOST,
     HOSTS,
@@ -45,6 +46,7 @@ from tests.system.walk.state import (
     WEB,
     WEB_6,
     address,
+    asks_for_prefixes,
     is_valid,
     laptop_endpoint,
     mac_of,
@@ -166,6 +168,12 @@ class Walk:
             self.undo.clear()
         elif len(keys) == 1 and keys[0][3:] not in NOT_REVERTED:
             self.undo[keys[0]] = before[keys[0]], sorted(portal.change_ids() - earlier, reverse=True)
+        if asks_for_prefixes(after) and not asks_for_prefixes(before):
+            follow(before, before := after | {"b1.cut": None})
+            until(
+                self.limit_s,
+                lambda: DELEGATIONS[1] not in str(portal.api("GET", "wan/lan-status/?gateway=b1")),
+            )
         follow(None if "home" in step else before, after)
         for site in BRANCHES:
             if {f"{site}.uplinks", f"{site}.reservation"} & set(keys):
@@ -256,6 +264,8 @@ class Walk:
             return True  # packets go astray until the repair
         if flow.port == TRANSLATED and names & {"nat", "attachment"}:
             return True
+        if flow.source == WEB_6:
+            return bool(names & {"flap", "cut", "uplinks"})
         if flow.destination != WEB_6 and flow.destination.startswith(("10.", "fd00:", "2001:")):
             return False
         if flow.destination == WEB and earlier[flow].seen_as == self.outcomes[flow].seen_as == (HQ,):

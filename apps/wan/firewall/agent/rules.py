@@ -9,9 +9,17 @@ from typing import Final
 from apps.wan.firewall.agent.perimeter import Perimeter
 from apps.wan.formats.gateway_spec import GatewaySettings
 from apps.wan.formats.ipsec_spec import negotiation_matches
+from apps.wan.formats.lan_ipv6 import openings
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.qos.engine.traffic_classes import Match
-from apps.wan.shared.agent.nft import exported, interface_set, matches_of, prefix_set, rejection
+from apps.wan.shared.agent.nft import (
+    exported,
+    interface_set,
+    matches_of,
+    prefix_set,
+    rejection,
+    service_match,
+)
 from apps.wan.shared.engine.addresses import version_of
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, named_set
 from nfvportal.datapath.linux.numbers import (
@@ -114,6 +122,8 @@ class _Table:
         yield named_set("tunnel_ports", "inet_service", listening)
         yield prefix_set("branches", version, [prefix for pair in served for prefix in pair.branch_prefixes])
         yield prefix_set("networks", version, networks)
+        delegated = (each.delegated_prefix for each in self._settings.lan.networks if each.delegated)
+        yield prefix_set("delegated", version, delegated)
         yield prefix_set("lans", version, perimeter.lans)
         yield prefix_set("behind", version, perimeter.behind)
         yield prefix_set("nearby", version, perimeter.nearby)
@@ -160,11 +170,13 @@ class _Table:
             "ct direction reply",
             "ct state related",
             "ct status expected",
-            "ct status dnat",
+            f"ct status dnat {ip} daddr != @delegated",
             *self._exceptions("saddr"),
             f"{ip} saddr @behind {ip} saddr != @branches {ip} saddr != @lans {ip} daddr != @lans",
         )
         yield from (f"{match} accept" for match in accepted)
+        for address, service in openings(self._settings.lan) if self._version == 6 else ():
+            yield f'ip6 daddr {address} {service_match(service)} accept comment "an open IPv6 port of this host"'
         yield self._drop(_UNSOLICITED)
 
     def _to_rejected(self) -> Iterator[str]:

@@ -11,10 +11,13 @@ from apps.wan.firewall.portal.specs import exceptions_of
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.history.portal.models import LanHost
 from apps.wan.internet.portal.models import wan_settings_of
+from apps.wan.lan.portal.ipv6 import open_ports_panel, widening_note
+from apps.wan.lan.portal.specs import groups_of
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels, status_row
 from apps.wan.zones.engine.rules import Endpoint, rules_of
 from apps.wan.zones.engine.schedules import schedule_text
 from apps.wan.zones.portal.selectors import age_text, rule_hits
+from nfvportal.common.inputs.groups import prefixes_in
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.lists.selectors import empty_lists
@@ -41,8 +44,8 @@ def inbound(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
 
 
 def forwards(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
-    """Yield the port forwards."""
-    return gateway_panels(request, site, _forwards)
+    """Yield the port forwards, and the open IPv6 ports."""
+    return gateway_panels(request, site, _forwards, open_ports_panel)
 
 
 def helpers(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
@@ -56,6 +59,8 @@ def _rules(own: GatewayPanels) -> SitePanel:
     named = {name for rule in rules for name in rule.names("site")}
     sites = set(Site.objects.filter(name__in=named).values_list("name", flat=True))
     rows, remark = [], cache(partial(_remark, own, sites))
+    groups = groups_of(rules) if any(each.ipv6_subnet is not None for each in status.networks) else {}
+    widening = cache(lambda end: widening_note(status.networks, prefixes_in(end.members(groups))))
     for rule, hits in zip(rules, rule_hits(status), strict=False):
         services = " ".join(map(str, rule.services)) or "all"
         ends = rule.source, rule.destination, services, schedule_text(rule.schedule) or "always"
@@ -72,6 +77,7 @@ def _rules(own: GatewayPanels) -> SitePanel:
             remark(rule.action, rule.source)
             or remark(rule.action, rule.destination)
             or hidden
+            or (widening(rule.source) if rule.action == "deny" else "")
             or rule.comment,
         )
         rows.append([Cell(str(each)) for each in texts])

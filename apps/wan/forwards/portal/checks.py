@@ -10,6 +10,7 @@ from apps.wan.formats.lan_spec import (
     MAX_SOURCE_PREFIXES,
     PROTOCOLS,
     PROVIDERS,
+    parse_open_ports,
 )
 from apps.wan.forwards.portal.specs import sources_of
 from apps.wan.internet.portal.models import WanSettings
@@ -20,12 +21,11 @@ from apps.wan.standby.portal.shared_addresses import shared_addresses
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.groups import PORTS
 from nfvportal.common.inputs.records import address
-from nfvportal.common.inputs.services import parse_services
 from nfvportal.common.inputs.values import quoted
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.lists.groups import groups_required
 
-MAX_OPEN_PORTS, MAX_OPEN_IN_ALL = 16, MAX_FORWARDS // 2
+MAX_OPEN_IN_ALL = MAX_FORWARDS // 2
 
 
 def public_address_clean(row: PublicAddress) -> None:
@@ -53,8 +53,7 @@ def public_address_clean(row: PublicAddress) -> None:
     stored = PublicAddress.objects.filter(pk=row.pk).first()
     if stored and stored.address != row.address:
         unused_check(stored, "address")
-    services = parse_services("open_ports", row.open_ports, MAX_OPEN_PORTS, without_ports=())
-    row.open_ports = " ".join(map(str, services))
+    row.open_ports = parse_open_ports("open_ports", row.open_ports)
     if sum(len(each.port_ranges) for each in (row, *others)) > MAX_OPEN_IN_ALL:
         raise InvalidInputError("open_ports", f"a site can have at most {MAX_OPEN_IN_ALL:,} of them")
     if row.host:
@@ -65,7 +64,7 @@ def public_address_clean(row: PublicAddress) -> None:
             (each for each in others if (each.host, each.uplink) == (row.host, row.uplink)), None
         ):
             raise InvalidInputError("host", f"has the address {twin} on {row.uplink} already")
-    elif services:
+    elif row.open_ports:
         raise InvalidInputError("open_ports", "needs a host; for ports of several hosts, add port forwards")
 
 

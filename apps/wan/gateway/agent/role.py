@@ -31,6 +31,7 @@ from apps.wan.history.agent.reporter import Reporter
 from apps.wan.internet.agent.part import InternetPart
 from apps.wan.ipsec.agent.part import IpsecGuardPart, IpsecPart
 from apps.wan.lan.agent.connection_helpers.part import HelpersPart
+from apps.wan.lan.agent.delegation.part import DelegationPart
 from apps.wan.lan.agent.networks.part import DhcpPart, LanRoutesPart, NetworksPart
 from apps.wan.lan.agent.resolver.part import ListsPart, ViewsPart
 from apps.wan.lan.agent.time_server.part import TimePart
@@ -79,12 +80,14 @@ class Gateway:
         self._links = links = LinksPart(context, state, self._report_state)
         self._routes = SiteRoutesPart(links)
         self._zones = ZonesPart(context, state)
+        self._delegation = DelegationPart(context, state)
         standby = StandbyPart(context, state)
         queues = QueuesPart(context, state)
         reservations = ReservationsPart(context, state, queues.queues)
         # In this order: a part may use what those before it have put into the state.
         self._parts: tuple[Part, ...] = (
             standby,
+            self._delegation,
             self._headquarters,
             self._lists,
             LogsPart(context, state),  # before the rules that log
@@ -187,7 +190,8 @@ class Gateway:
     async def preview(self, spec: Mapping[str, Any]) -> Mapping[str, object]:
         """Return the open connections that another ``lan``, or another policy ``internet``, would end."""
         internet = record(InternetPolicy)("internet", spec["internet"]) if spec.get("internet") else None
-        return asdict(await self._zones.preview(record(LanSpec)("lan", spec["lan"]), internet))
+        lan = self._delegation.with_addresses(record(LanSpec)("lan", spec["lan"]))
+        return asdict(await self._zones.preview(lan, internet))
 
     async def run_tool(self, tool: str, arguments: Mapping[str, Any]) -> Mapping[str, object]:
         """Return the result of a diagnostic tool."""

@@ -15,13 +15,13 @@ from apps.wan.formats.lan_spec import PROVIDERS
 from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
 from apps.wan.formats.uplink_spec import UplinkSpec
+from apps.wan.internet.agent.ipv6_rules import subnets_of
 from apps.wan.internet.agent.providers import ProviderPath, Providers
 from apps.wan.internet.agent.rules import (
     FROM_TUNNEL_MARKS,
     LATE_PACKETS_S,
     REVERSED_MARK,
     TABLE,
-    UNTRANSLATED_MARK,
     Networks,
     branch_guard,
     branch_rules,
@@ -32,7 +32,7 @@ from apps.wan.internet.agent.rules import (
 from apps.wan.internet.agent.turned_off import classify_again
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF
 from apps.wan.shared.agent.learned_names import LearnedNames
-from apps.wan.shared.agent.marks import HEADQUARTERS_MARK, id_of, provider_mark
+from apps.wan.shared.agent.marks import HEADQUARTERS_MARK, UNTRANSLATED_MARK, id_of, provider_mark
 from apps.wan.shared.agent.part import GatewayState
 from apps.wan.shared.agent.resolvers import ProviderResolvers
 from apps.wan.shared.agent.uplinks import (
@@ -125,7 +125,10 @@ class InternetAccess:
             self._late_until_s = time.monotonic() + LATE_PACKETS_S
         networks = networks and replace(
             networks,
-            internal=networks.internal.union(peer_prefixes(settings.ipsec_peers)),
+            internal=networks.internal.union(
+                peer_prefixes(settings.ipsec_peers), (each.prefix for each in state.delegations.values())
+            ),
+            subnets=list(subnets_of(settings.lan, state.delegations)) if state.delegations else (),
             has_ipsec=bool(settings.ipsec_peers),
             shared=state.shared_uplinks,
             chosen=settings.lan.exits,
@@ -205,6 +208,11 @@ class InternetAccess:
                     interface = kernel.link(uplink.interface)
                 resolvers = self._resolvers.find(uplink, uplinks.networks.get(uplink.interface, ()))
                 paths[mark] = ProviderPath(interface.mtu_bytes if interface else 0, resolvers)
+            if (delegation := self._state.delegations.get(each.name)) and (way := delegation.route):
+                rules.add(Rule(EVERYWHERE[6], mark, INTERNET_RULE, INTERNET_PROTOCOL, mark=mark))
+                routes.add(
+                    Route(EVERYWHERE[6], mark, 0, INTERNET_PROTOCOL, oif=way.index, gateway=way.router)
+                )
         for mark, pair in _return_marks(branch).items():
             rules.add(Rule(anywhere, mark, INTERNET_RULE, INTERNET_PROTOCOL, mark=mark))
             routes.add(
@@ -213,6 +221,8 @@ class InternetAccess:
             routes.add(Route(anywhere, mark, 0, INTERNET_PROTOCOL, BLACK_HOLE_METRIC, ROUTE_BLACK_HOLE))
         loosen_filters({each.name for each in own})
         refused = self._routes.ensure(routes, rules).refused
+        if ipv6 := {each for each in routes if each.table in refused and each.prefix == EVERYWHERE[6]}:
+            refused = self._routes.ensure(routes - ipv6, rules).refused  # IPv4 must not fail with them
         return {mark: path for mark, path in paths.items() if mark not in refused}
 
     async def _follow_providers(self) -> None:
@@ -236,7 +246,9 @@ class InternetAccess:
                 raise InvalidInputError("internet_access", limit[:400]) from error
             lost, self._marks = self._marks - set(exits.marks), set(exits.marks)
             is_fixed = self._state.shared_uplinks or (self._branch and self._branch[1].has_fixed_addresses)
-            if is_fixed and exits.marks:  # the kernel does this only for masquerading
+            if (
+                is_fixed or self._state.delegations
+            ) and exits.marks:  # the kernel does this only for masquerading
                 for mark in lost:
                     await asyncio.to_thread(delete_connections, mark)
 

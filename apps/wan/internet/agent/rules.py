@@ -15,8 +15,9 @@ from typing import Final
 
 from apps.wan.formats.lan_spec import PROTOCOLS, Exit, Forward
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec, QueuedClass
+from apps.wan.internet.agent.ipv6_rules import Subnet, delegation_chains, refusals
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
-from apps.wan.shared.agent.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS
+from apps.wan.shared.agent.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS, UNTRANSLATED_MARK
 from apps.wan.shared.agent.nft import interface_set, matches_of, prefix_set, rejection
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set, quoted
 from nfvportal.datapath.linux.numbers import (
@@ -31,8 +32,6 @@ from nfvportal.datapath.linux.numbers import (
 )
 
 TABLE: Final = "nfvportal_wan_internet"
-# Of connections that began without NAT. It cannot be added later, so the agent deletes their conntrack entries.
-UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
 # Of connections from the Internet that came through the first headquarters, and through the others.
 FROM_TUNNEL_MARKS: Final = (INTERNET_CONNECTIONS[3], *INTERNET_CONNECTIONS[16:32])
 REVERSED_MARK: Final = INTERNET_CONNECTIONS[5]
@@ -70,6 +69,7 @@ class Networks:
         has_left_headquarters: whether servers may still send through it, for connections that no longer go there.
         has_ipsec: whether packets pass postrouting towards an uplink before they are encrypted.
         chosen: the hosts that have an uplink or a public address of their own.
+        subnets: the networks that take an IPv6 prefix from the providers.
     """
 
     uplinks: Mapping[str, int]
@@ -83,6 +83,7 @@ class Networks:
     has_left_headquarters: bool = False
     has_ipsec: bool = False
     chosen: Sequence[Exit] = ()
+    subnets: Sequence[Subnet] = ()
 
     @property
     def has_fixed_addresses(self) -> bool:
@@ -144,7 +145,14 @@ def branch_rules(
         *_return_path(networks),
         *_branch_nat(networks),
     ]
-    ipv6 = _exit_filter(policy, networks, 6, _clamps(exits, 6), exits.dead)
+    usable = [name for mark in exits.marks for name, own in networks.uplinks.items() if own == mark]
+    failed = (name for name in usable if networks.uplinks[name] not in exits.links)
+    working = [name for name in usable if networks.uplinks[name] in exits.links]
+    working += (name for name in failed if name not in exits.dead)
+    ipv6 = [
+        *_exit_filter(policy, networks, 6, _clamps(exits, 6), exits.dead),
+        *delegation_chains(networks.subnets, networks.uplinks, usable, working),
+    ]
     return _table(4, networks, ipv4) + _table(6, networks, ipv6)
 
 
@@ -388,7 +396,7 @@ def _exit_filter(
     clamps: Collection[str] = (),
     dead: Collection[str] = (),
 ) -> Iterator[str]:
-    """Yield the chains. IPv6 cannot change its provider, so clients must learn at once that it is ``dead``."""
+    """Yield the chains. A fixed IPv6 prefix cannot change its provider, so clients must learn that it is ``dead``."""
     for at, each in enumerate(policy.classes):
         if any(match.name for match in each.match):
             yield named_set(_NAMES.format(at), f"ipv{version}_addr; {_NAMES_LIMITS}", ())
@@ -406,7 +414,7 @@ def _exit_filter(
         public = "ip6 saddr != @private ip6 daddr != @private ip6 daddr != @internal"
         allowed = [public] if policy.mode == LOCAL else []
     restricted = [match for mode, match in _class_matches(policy, version) if version == 6 and mode != LOCAL]
-    refusals = ('meta l4proto tcp reject with tcp reset comment "{}"', rejection(6, "{}")) if dead else ()
+    refused = refusals("the provider is down") if dead else ()
     yield chain(
         "to_provider",
         "",
@@ -414,7 +422,7 @@ def _exit_filter(
         *clamps,
         "ct direction reply accept",
         *(f"{match} {rejection(6, 'this class may not use IPv6 break-out')}" for match in restricted),
-        *(f"oifname {quoted(dead)} ct state new {each.format('the provider is down')}" for each in refusals),
+        *(f"oifname {quoted(dead)} ct state new {each}" for each in refused),
         *(f"{match} accept" for match in allowed),
         rejection(version, "this traffic may not leave by a provider"),
     )

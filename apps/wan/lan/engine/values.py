@@ -2,7 +2,7 @@
 
 import contextlib
 import re
-from ipaddress import IPv4Address, IPv4Network, ip_interface, ip_network
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_interface, ip_network
 from typing import Final
 
 from nfvportal.common.errors import InvalidInputError
@@ -50,6 +50,27 @@ def parse_gateway_address(field: str, value: object, version: int) -> str:
 def network_of(own: str) -> str:
     """Return the prefix of an address with length."""
     return str(ip_network(own, strict=False))
+
+
+def parse_suffix(field: str, value: object) -> str:
+    """Return a host's part of its IPv6 addresses.
+
+    >>> parse_suffix("suffix", "::0:0025")
+    '::25'
+    """
+    with contextlib.suppress(ValueError):
+        if 1 < int(suffix := IPv6Address(str(value).strip())) < 2**64:
+            return str(IPv6Address(int(suffix)))
+    raise InvalidInputError(field, "must be the end of an IPv6 address, like ::25; ::1 is the gateway's")
+
+
+def host_address(prefix: str, suffix: str) -> str:
+    """Return the address in a /64 that ends like another.
+
+    >>> host_address("2001:db8:1:2::/64", "::25"), host_address("2001:db8:1:2::/64", "fd00::7:25")
+    ('2001:db8:1:2::25', '2001:db8:1:2::7:25')
+    """
+    return str(IPv6Network(prefix)[int(IPv6Address(suffix)) % 2**64])
 
 
 def is_proxy_subnet(prefix: str) -> bool:

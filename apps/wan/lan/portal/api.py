@@ -11,6 +11,7 @@ from rest_framework.response import Response
 from rest_framework.views import APIView
 
 from apps.wan.history.portal.leases import site_lease
+from apps.wan.lan.portal.ipv6 import PrefixState, subnet_states, uplink_states
 from apps.wan.lan.portal.models import (
     DhcpReservation,
     LanNetwork,
@@ -155,6 +156,12 @@ class LanRowStateSerializer(serializers.Serializer[Any]):
     message = serializers.CharField()
 
 
+class PrefixStateSerializer(LanRowStateSerializer):
+    """The IPv6 prefix that an uplink or a network has from a provider."""
+
+    prefix = serializers.CharField()
+
+
 class LeaseSerializer(serializers.Serializer[Any]):
     """A DHCP lease."""
 
@@ -195,6 +202,8 @@ class LanStatusSerializer(serializers.Serializer[Any]):
     port_forwards = LanRowStateSerializer(many=True)
     static_routes = LanRowStateSerializer(many=True)
     public_addresses = LanRowStateSerializer(many=True)
+    delegations = PrefixStateSerializer(many=True)
+    ipv6_subnets = PrefixStateSerializer(many=True)
     time_server = LanRowStateSerializer(allow_null=True)
     active_pair = serializers.CharField(
         allow_null=True,
@@ -240,6 +249,8 @@ class LanStatusView(APIView):
                 _state(row.address, status.public_address(row))
                 for row in status.gateway.public_addresses.all()
             ],
+            "delegations": list(map(_prefix_state, uplink_states(status))),
+            "ipv6_subnets": list(map(_prefix_state, subnet_states(status))),
             "time_server": _state("time", status.time_server()) if status.settings.serves_time else None,
             "active_pair": status.report.headquarters.get("pair"),
             "is_fallback": status.report.headquarters.get("is_fallback", False),
@@ -249,6 +260,10 @@ class LanStatusView(APIView):
         for kind in ("hosts", "destinations"):
             data |= {f"live_{kind}": status.live_usage(kind), f"day_{kind}": status.day_usage(kind)}
         return Response(LanStatusSerializer(data).data)
+
+
+def _prefix_state(each: PrefixState) -> dict[str, str]:
+    return _state(each.name, each.status) | {"prefix": each.prefix}
 
 
 def _state(name: str, status: Status) -> dict[str, str]:

@@ -20,6 +20,7 @@ from apps.wan.formats.lan_spec import (
     MAX_OPTIONS,
     MAX_SOURCES,
     parse_host,
+    parse_open_ports,
 )
 from apps.wan.formats.pair_spec import MAX_NAME_SERVERS
 from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
@@ -30,6 +31,7 @@ from apps.wan.lan.engine.dhcp_options import check_option
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
 from apps.wan.pairs.portal.models import VirtualSubnet, prefix_overlaps
 from apps.wan.remote.portal.models import PeopleGroup
+from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.standby.portal.shared_addresses import shared_addresses
 from apps.wan.zones.engine.rules import (
     ISOLATED,
@@ -82,6 +84,8 @@ def network_clean(row: LanNetwork) -> None:
     others = _others(row, gateway.lan_networks, MAX_NETWORKS)
     _unique("name", row, others)
     for other in others:
+        if row.ipv6_subnet is not None and other.ipv6_subnet == row.ipv6_subnet:
+            raise InvalidInputError("ipv6_subnet", f"{row.ipv6_subnet} is already used by network {other}")
         if other.device == device and other.zone != row.zone:
             limit = f"{device} also carries {other} ({ZONES[other.zone]}); another zone needs its own VLAN or port"
             raise InvalidInputError("zone", limit)
@@ -113,8 +117,8 @@ def _remote_network_check(row: LanNetwork) -> None:
         raise InvalidInputError(
             "zone", "must be isolated for remote devices; zone rules then give people access"
         )
-    for name in ("has_dhcp", "vlan", "address6"):
-        if getattr(row, name):
+    for name in ("has_dhcp", "vlan", "address6", "ipv6_subnet"):
+        if getattr(row, name) or (name == "ipv6_subnet" and row.ipv6_subnet == 0):
             raise InvalidInputError(name, "must be off or empty in the network of remote devices")
 
 
@@ -136,6 +140,23 @@ def reservation_clean(row: DhcpReservation) -> None:
     others = _others(row, row.gateway.dhcp_reservations, MAX_HOSTS)
     for field in ("mac", "address", "name"):
         _unique(field, row, others)
+    _reserved_ipv6_clean(row, others)
+
+
+def _reserved_ipv6_clean(row: DhcpReservation, others: Iterable[DhcpReservation]) -> None:
+    row.ipv6_open_ports = parse_open_ports("ipv6_open_ports", row.ipv6_open_ports)
+    if not row.ipv6_suffix:
+        if row.ipv6_open_ports:
+            raise InvalidInputError("ipv6_open_ports", "needs an IPv6 suffix, like ::25")
+        return
+    row.ipv6_suffix = values.parse_suffix("ipv6_suffix", row.ipv6_suffix)
+    for network in (
+        each for each in row.gateway.lan_networks.all() if containing(row.address, each.prefixes)
+    ):
+        _unique("ipv6_suffix", row, (each for each in others if containing(each.address, network.prefixes)))
+        own = network.address6.partition("/")[0]
+        if own and values.host_address(network.prefixes[1], row.ipv6_suffix) == own:
+            raise InvalidInputError("ipv6_suffix", f"is that of the gateway, {own}")
 
 
 def forward_clean(row: PortForward) -> None:

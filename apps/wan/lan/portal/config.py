@@ -63,7 +63,8 @@ class Networks(_LanSection):
     swappable = "interface"
     address_fields, has_local_addresses = ("dhcp_range", "dhcp_options"), True
     steps = (
-        Step("Network", ["gateway", "name", "interface", "vlan", "zone", "address", "address6"]),
+        Step("Network", ["gateway", "name", "interface", "vlan", "zone", "address"]),
+        Step("IPv6", ["ipv6_subnet", "address6"]),
         Step("DHCP", ["has_dhcp", "dhcp_range", "lease_minutes", "dhcp_options"]),
     )
     effects = ENDED
@@ -123,6 +124,11 @@ class DhcpReservations(_LanSection):
     key = ("gateway", "mac")
     address_fields, has_local_addresses = ("address",), True
     tab = "lan/#dhcp-reservations"
+    steps = (
+        Step("Host", ["gateway", "mac", "address", "name"]),
+        Step("IPv6", ["ipv6_suffix", "ipv6_open_ports"]),
+    )
+    effects = ENDED
 
 
 class PortForwards(_LanSection):

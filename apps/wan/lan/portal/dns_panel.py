@@ -36,7 +36,7 @@ def _panel(own: GatewayPanels) -> SitePanel:
     status, policy = own.status, own.status.settings.zone_policy
     rules, has_resolver = rules_of(policy.rules if policy else ()), status.settings.has_resolver
     sites = site_prefixes({name for rule in rules for name in rule.source[1:] if rule.source.kind == "site"})
-    filters = name_filters({own.gateway.pk: {row.name: row.prefixes for row in status.networks}}).get(
+    filters = name_filters({own.gateway.pk: {row.name: row.current_prefixes for row in status.networks}}).get(
         own.gateway.pk, ()
     )
     names, rows = LanSpec(sites=sites, groups=groups_of(rules)), []

@@ -45,7 +45,13 @@ def network_of(host: LanHost, networks: Iterable[LanNetwork]) -> LanNetwork | No
     """Return which of its gateway's networks a host is in."""
     own = list(networks)
     return next(
-        (each for address in host.main_addresses for each in own if containing(address, each.prefixes)), None
+        (
+            each
+            for address in host.main_addresses
+            for each in own
+            if containing(address, each.current_prefixes)
+        ),
+        None,
     )
 
 

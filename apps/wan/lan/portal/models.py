@@ -3,7 +3,14 @@
 from django.core.validators import MaxValueValidator, MinValueValidator
 from django.db import models
 
-from apps.wan.formats.lan_spec import HEADQUARTERS, LEASE_MINUTES, MAX_VLAN, PROVIDERS, device_name
+from apps.wan.formats.lan_spec import (
+    HEADQUARTERS,
+    LEASE_MINUTES,
+    MAX_IPV6_SUBNET,
+    MAX_VLAN,
+    PROVIDERS,
+    device_name,
+)
 from apps.wan.lan.engine.values import network_of
 from apps.wan.zones.engine.rules import TRUSTED, ZONES
 from nfvportal.common.inputs.groups import REFERENCE, Groups
@@ -33,6 +40,16 @@ class LanNetwork(models.Model):
         default="",
         help_text="Optional, e.g. fd00:11:1::1/64.",
     )
+    ipv6_subnet = models.PositiveSmallIntegerField(
+        "IPv6 subnet from providers",
+        null=True,
+        blank=True,
+        validators=[MaxValueValidator(MAX_IPV6_SUBNET)],
+        help_text="Its number in the prefix that a provider delegates: 0 for the first network, 1 for the next. "
+        "Empty: none.",
+    )
+    # As the gateway has reported it.
+    delegated_prefix = models.CharField(max_length=43, blank=True, default="", db_default="", editable=False)
     zone = models.CharField(
         max_length=16,
         default=TRUSTED,
@@ -74,6 +91,12 @@ class LanNetwork(models.Model):
         """Its prefixes, that of IPv4 first."""
         return [network_of(each) for each in (self.address, self.address6) if each]
 
+    @property
+    def current_prefixes(self) -> list[str]:
+        """Those, and the one that a provider has delegated. Other sites do not route that one."""
+        is_delegated = self.ipv6_subnet is not None and self.delegated_prefix
+        return [*self.prefixes, self.delegated_prefix] if is_delegated else self.prefixes
+
     def as_interface(self) -> Interface:
         """Return its addresses as an unsaved interface. The inventory does not list them."""
         return Interface(name=self.device, addresses=[each for each in (self.address, self.address6) if each])
@@ -89,6 +112,22 @@ class DhcpReservation(models.Model):
     )
     name = models.CharField(
         max_length=63, blank=True, default="", help_text="Optional name in DNS, e.g. camera."
+    )
+    ipv6_suffix = models.CharField(
+        "IPv6 suffix",
+        max_length=45,
+        blank=True,
+        default="",
+        db_default="",
+        help_text="Optional, e.g. ::25. DHCPv6 gives the host this address in each IPv6 prefix of its network.",
+    )
+    ipv6_open_ports = models.CharField(
+        "open IPv6 ports",
+        max_length=200,
+        blank=True,
+        default="",
+        db_default="",
+        help_text="Those that the whole Internet reaches at that address, e.g. tcp:25,587. Empty: none.",
     )
 
     class Meta:

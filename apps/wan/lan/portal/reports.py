@@ -26,7 +26,7 @@ from apps.wan.standby.portal.models import Standby
 from apps.wan.standby.portal.services import with_standbys_mark
 from nfvportal.common.checks import whole_of
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.inputs.records import address, read_record, write_record
+from nfvportal.common.inputs.records import address, prefix, read_record, write_record
 from nfvportal.portal.base.bulk_sql import rows_lock, rows_update
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.fleet.southbound.sample_rows import Batch, keeps_limits, number, text
@@ -46,14 +46,31 @@ def _is_list(value: object) -> bool:
     return isinstance(value, list)
 
 
+def _is_delegated(value: object) -> bool:
+    """Whether it is empty, or a global IPv6 prefix in its canonical form."""
+    try:
+        found = value and prefix(6)("", value)
+    except InvalidInputError:
+        return False
+    return value == "" or (found == value and bool(containing(str(found), ["2000::/3"])))
+
+
 NETWORK: Final = Batch("network", {"name": text(NAME), "has_carrier": _is_flag, "problem": _PROBLEM}, {})
 FORWARD: Final = Batch("forward", {"name": text(re.compile(r"[\w.@-]{1,130}")), "problem": _PROBLEM}, {})
 SERVICE: Final = Batch(
     "service",
-    {"name": text(re.compile(r"[\w.:/]{1,43}")), "problem": _PROBLEM},
-    {"lost_count": number(0, 2**53)},
+    {"name": text(re.compile(r"[\w.:/-]{1,43}")), "problem": _PROBLEM},
+    {"lost_count": number(0, 2**53), "prefix": _is_delegated},
 )
-SERVICES: Final = ("routes", "public_addresses", "time", "log_server", "flow_collector")
+SERVICES: Final = (
+    "routes",
+    "public_addresses",
+    "time",
+    "log_server",
+    "flow_collector",
+    "delegations",
+    "ipv6_subnets",
+)
 HEADQUARTERS: Final = Batch(
     "headquarters", {"pair": text(re.compile(f"|{NAME.pattern}")), "is_fallback": _is_flag}, {}
 )
@@ -94,6 +111,22 @@ def lan_states_record(events: Sequence[Event]) -> None:
                 name: data["headquarters"][name] for name in HEADQUARTERS.required if is_valid
             }
     rows_update(reports.values(), fields)
+    _delegated_store(
+        {pk: each.services["ipv6_subnets"] for pk, each in reports.items() if "ipv6_subnets" in each.services}
+    )
+
+
+def _delegated_store(subnets: Mapping[int, Mapping[str, Mapping[str, str]]]) -> None:
+    """Give networks the prefixes that their gateways have reported by name, and let the chains there follow."""
+    changed = []
+    for row in LanNetwork.objects.filter(gateway__in=subnets).exclude(ipv6_subnet=None):
+        reported = subnets[row.gateway_id].get(row.name, {}).get("prefix", "")
+        if reported.endswith("/64") and reported != row.delegated_prefix:
+            row.delegated_prefix = reported
+            changed.append(row)
+    if changed:
+        rows_update(changed, ["delegated_prefix"])
+        with_standbys_mark({row.gateway_id for row in changed})
 
 
 def _by_name(batch: Batch, value: object, most: int) -> dict[str, dict[str, Any]]:

@@ -95,7 +95,7 @@ class LanStatus:
 
     def network(self, row: LanNetwork) -> Status:
         """Return the state of a network."""
-        return self._status((self.report.networks or {}).get(row.name), "up")
+        return self.status_of((self.report.networks or {}).get(row.name), "up")
 
     def forward(self, row: PortForward) -> Status:
         """Return the state of a port forward: the worst on the gateways that it needs."""
@@ -104,7 +104,7 @@ class LanStatus:
             return Status("idle", "inactive", "The target is in no network of this site.")
         if row.uplink and not self.gateway.uplinks.filter(interface__name=row.uplink).exists():
             return Status("idle", "inactive", f"This site has no uplink {row.uplink}.")
-        found = [self._status(self.report.forwards.get(row.name), "installed")]
+        found = [self.status_of(self.report.forwards.get(row.name), "installed")]
         pairs = self.gateway.pairs_a.filter(CARRIES_INTERNET).select_related("settings")
         for pair in pairs if row.via == HEADQUARTERS else ():
             if row.protocol != "tcp" and found[0].state == "up" and pair_access(pair).mode == LOCAL:
@@ -112,7 +112,7 @@ class LanStatus:
             hub = self._hubs.get(pair.gateway_b_id) or self._hubs.setdefault(
                 pair.gateway_b_id, LanStatus(pair.gateway_b)
             )
-            status = hub._status(hub.report.forwards.get(f"{row.name}@{pair.name}"), "installed")
+            status = hub.status_of(hub.report.forwards.get(f"{row.name}@{pair.name}"), "installed")
             found.append(
                 status._replace(message=f"At {hub.gateway}: {status.message}") if status.message else status
             )
@@ -120,14 +120,16 @@ class LanStatus:
 
     def route(self, row: StaticRoute) -> Status:
         """Return the state of a static route. Whether its router answers is not checked."""
-        status = self._status(self.report.services.get("routes", {}).get(row.prefix), "installed")
+        status = self.status_of(self.report.services.get("routes", {}).get(row.prefix), "installed")
         if status.state == "up" and row.rejected:
             return Status("degraded", "not offered", f"{capfirst(row.rejected[row.prefix])}.")
         return status
 
     def public_address(self, row: PublicAddress) -> Status:
         """Return the state of a further address. Whether the provider delivers it is not checked."""
-        status = self._status(self.report.services.get("public_addresses", {}).get(row.address), "installed")
+        status = self.status_of(
+            self.report.services.get("public_addresses", {}).get(row.address), "installed"
+        )
         if status.state == "up" and row.open_ports and row.address not in self.report.forwards:
             return Status("idle", "inactive", "The host is in no network of this site.")
         return status
@@ -136,20 +138,21 @@ class LanStatus:
         """Return whether the gateway serves time, if it shall."""
         if not self.networks:
             return Status("idle", "inactive", "It starts with the first network.")
-        return self._status(self.report.services.get("time", {}).get("time"), "synchronised")
+        return self.status_of(self.report.services.get("time", {}).get("time"), "synchronised")
 
     def export(self, name: str, working: str) -> tuple[Status, int]:
         """Return the state of ``log_server`` or ``flow_collector``, and how much was lost on the gateway."""
         reported = self.report.services.get(name, {}).get(name)
         if reported is None and not self.unconfirmed:
             return Status("unknown", "pending", "The gateway has not tried it yet."), 0
-        return self._status(reported, working), (reported or {}).get("lost_count", 0)
+        return self.status_of(reported, working), (reported or {}).get("lost_count", 0)
 
     @cached_property
     def _hubs(self) -> dict[int, "LanStatus"]:
         return {}
 
-    def _status(self, reported: Mapping[str, Any] | None, working: str) -> Status:
+    def status_of(self, reported: Mapping[str, Any] | None, working: str) -> Status:
+        """Return the state of one item of the report; ``working`` is its label if nothing is wrong."""
         if self.unconfirmed:
             return self.unconfirmed
         if reported is None:

@@ -53,6 +53,7 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
             "vlan",
             "address",
             "address6",
+            "ipv6_subnet",
             "zone",
             "has_dhcp",
             "dhcp_range",
@@ -61,7 +62,11 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
         ),
         lan_checks.network_clean,
     ),
-    DhcpReservation: Table("dhcp_reservation", ("mac", "address", "name"), lan_checks.reservation_clean),
+    DhcpReservation: Table(
+        "dhcp_reservation",
+        ("mac", "address", "name", "ipv6_suffix", "ipv6_open_ports"),
+        lan_checks.reservation_clean,
+    ),
     PortForward: Table(
         "port_forward",
         ("name", "via", "only_on", "protocol", "ports", "target", "target_port", "sources"),

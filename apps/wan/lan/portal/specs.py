@@ -6,9 +6,11 @@ from dataclasses import replace
 from itertools import chain, filterfalse
 
 from django.db.models import Q
+from django.utils.crypto import salted_hmac
 
 from apps.wan.formats.lan_spec import (
     HEADQUARTERS,
+    NO_LAN,
     PROVIDERS,
     Dhcp,
     Dns,
@@ -35,7 +37,8 @@ from apps.wan.routing.portal.models import behind_routers
 from apps.wan.routing.portal.specs import RoutingSpecs
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route, without
 from apps.wan.zones.engine.rules import ZoneRule, rules_of
-from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.ports import inspected_ports
 from nfvportal.portal.inventory.site_networks import name_filters
 from nfvportal.portal.lists.groups import groups_named
 from nfvportal.portal.lists.selectors import current_digests
@@ -116,14 +119,20 @@ class LanSpecs:
             {name for rules in self._rules.values() for each in rules for name in each.names("site")}
         )
         served = [pk for pk in gateway_ids if networks.get(pk)]
-        self._filters = name_filters({pk: {row.name: row.prefixes for row in networks[pk]} for pk in served})
+        self._filters = name_filters(
+            {pk: {row.name: row.current_prefixes for row in networks[pk]} for pk in served}
+        )
         named = {name for rules in self._rules.values() for each in rules for name in each.names("list")}
         self._digests = current_digests(
             named | {name for own in self._filters.values() for each in own for name in each.lists}
         )
         self._reservations: defaultdict[int, list[Host]] = defaultdict(list)
         for row in DhcpReservation.objects.filter(gateway__in=served):
-            self._reservations[row.gateway_id].append(Host(row.mac, row.address, row.name))
+            host = Host(row.mac, row.address, row.name, row.ipv6_suffix, row.ipv6_open_ports)
+            self._reservations[row.gateway_id].append(host)
+        self._delegating = {pk for pk in served if any(row.ipv6_subnet is not None for row in networks[pk])}
+        with_chains = Device.objects.filter(pk__in=self._delegating).exclude(roles=["wan.gateway"])
+        self._inspected = {each.pk for each in with_chains if inspected_ports(each)}
         reports = LanReport.objects.filter(gateway__in=set(served).intersection(standing_by))
         self._leases = dict(reports.values_list("gateway", "leases"))
         branches = SitePair.objects.filter(gateway_b__in=gateway_ids).values("gateway_a")
@@ -186,7 +195,7 @@ class LanSpecs:
             *(each.lists for each in filters)
         )
         return LanSpec(
-            networks=tuple(map(_network, networks)),
+            networks=tuple(_network(each, is_inspected=gateway_id in self._inspected) for each in networks),
             reservations=reserved,
             leases=tuple(Host(each["mac"], each["address"], each["name"]) for each in leases),
             dns=Dns(row.has_resolver, row.domain, tuple(row.name_servers), tuple(row.forwarded_domains))
@@ -209,10 +218,17 @@ class LanSpecs:
             public_addresses=tuple(PublicAddressSpec(each.uplink, each.address) for each in public),
             exits=tuple(exits_of(public, row.exits if row else (), networks)),
             serves_time=bool(row and row.serves_time),
+            client_id=_client_id(gateway_id) if gateway_id in self._delegating else NO_LAN.client_id,
         )
 
 
-def _network(row: LanNetwork) -> Network:
+def _client_id(gateway_id: int) -> str:
+    return salted_hmac("wan DHCPv6 client", str(gateway_id), algorithm="sha256").hexdigest()[:32]
+
+
+def _network(row: LanNetwork, *, is_inspected: bool) -> Network:
     first, last = parse_range("dhcp_range", row.dhcp_range, row.address)
     dhcp = Dhcp(first, last, row.lease_minutes, tuple(row.dhcp_options)) if row.has_dhcp else None
-    return Network(row.name, row.interface, row.address, row.zone, row.vlan or 0, row.address6, dhcp)
+    place = row.name, row.interface, row.address, row.zone, row.vlan or 0, row.address6
+    inspected = row.delegated_prefix if is_inspected and row.ipv6_subnet is not None else None
+    return Network(*place, dhcp, row.ipv6_subnet, inspected)

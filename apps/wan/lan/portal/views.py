@@ -10,6 +10,7 @@ from django.http import HttpRequest
 from apps.wan.history.portal.models import LanHost
 from apps.wan.lan.engine.values import parse_range
 from apps.wan.lan.portal.host_selectors import last_seen
+from apps.wan.lan.portal.ipv6 import prefixes_panel
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels, status_row
 from apps.wan.zones.engine.rules import TRUSTED
@@ -23,7 +24,9 @@ CHAIN_NOTE: Final = "A service chain at this site inspects the networks that its
 
 def networks(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
     """Yield the networks and their services."""
-    return gateway_panels(request, site, _networks, _routes, _leases, _reserved, _dns, _time, _hosts)
+    return gateway_panels(
+        request, site, _networks, prefixes_panel, _routes, _leases, _reserved, _dns, _time, _hosts
+    )
 
 
 def _networks(own: GatewayPanels) -> SitePanel:
@@ -107,6 +110,7 @@ def _reserved(own: GatewayPanels) -> SitePanel:
                     row.name,
                     row.mac,
                     served.get(containing(row.address, served), "none, so it is inactive"),
+                    row.ipv6_suffix,
                 ),
             ),
         ]
@@ -115,7 +119,7 @@ def _reserved(own: GatewayPanels) -> SitePanel:
     actions = own.actions(("Add reservation", "reservations/add/"))
     return SitePanel(
         "DHCP reservations",
-        ("Address", "Name", "MAC address", "Network"),
+        ("Address", "Name", "MAC address", "Network", "IPv6 suffix"),
         rows,
         "No reservations.",
         actions=actions,

@@ -19,6 +19,8 @@ PROVIDER_MARKS: Final = f"{INTERNET_CONNECTIONS[LEAST_PORT]:#x}-{INTERNET_CONNEC
 
 # Of Internet connections through the headquarters.
 HEADQUARTERS_MARK: Final = INTERNET_CONNECTIONS[1]
+# Of connections that began without NAT. It cannot be added later, so the agent deletes their conntrack entries.
+UNTRANSLATED_MARK: Final = INTERNET_CONNECTIONS[2]
 # Of packets from inside to the public address of a port forward. It selects no routing table.
 HAIRPIN_MARK: Final = INTERNET_CONNECTIONS[4]
 

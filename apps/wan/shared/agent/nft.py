@@ -6,6 +6,7 @@ from ipaddress import IPv4Address, IPv4Network, IPv6Address, collapse_addresses
 from apps.wan.formats.pair_spec import GatewayLink, ReservationSpec
 from apps.wan.qos.engine.traffic_classes import Match, ranges_of
 from apps.wan.shared.engine.addresses import of_version
+from nfvportal.common.inputs.services import Service
 from nfvportal.datapath.linux.nftables import FAMILIES, listed, named_set
 from nfvportal.datapath.linux.numbers import EXPORT_LOG_GROUP
 
@@ -33,6 +34,13 @@ def interface_set(name: str, interfaces: Iterable[str]) -> str:
 def rejection(version: int, reason: str) -> str:
     """Return the statement that rejects a packet as prohibited."""
     return f'reject with {"icmpv6" if version == 6 else "icmp"} type admin-prohibited comment "{reason}"'
+
+
+def service_match(service: Service, port: str = "dport") -> str:
+    """Return the match of a TCP or UDP service."""
+    return (
+        f"{service.protocol} {port} {service.ports}" if service.ports else f"meta l4proto {service.protocol}"
+    )
 
 
 def exported(reason: str) -> str:

@@ -20,6 +20,7 @@ from apps.wan.uplinks.engine.link_condition import LinkCondition
 from nfvportal.agent.role import RoleContext
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.trace_records import Trace
+from nfvportal.datapath.linux.uplinks import Uplink
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,11 +61,18 @@ class ProviderDns(NamedTuple):
     servers: tuple[str, ...]
 
 
+class Delegation(NamedTuple):
+    """The IPv6 prefix of a provider, and the way to its router if there is one now."""
+
+    prefix: str
+    route: Uplink | None
+
+
 @dataclass(slots=True)
 class GatewayState:
     """The spec, and what each part offers to the others. The comments name who writes a field."""
 
-    # The gateway. ``is_new``: this pass has a new spec, or the gateway has just become active or standby.
+    # The gateway. ``is_new``: this pass has a new spec or prefix, or the gateway has just become active or standby.
     described: Mapping[int, AskedPair] = field(default_factory=dict)
     settings: GatewaySettings = field(default_factory=GatewaySettings)
     is_new: bool = False
@@ -79,6 +87,8 @@ class GatewayState:
     # Standby.
     is_active: bool = True
     key_path: Path = Path()
+    # Delegation: by uplink. It also puts the networks' addresses into ``settings``.
+    delegations: Mapping[str, Delegation] = field(default_factory=dict)
     # Headquarters. ``asked`` is ``described`` with each remote prefix at the pair that shall carry it now.
     asked: Mapping[int, AskedPair] = field(default_factory=dict)
     is_headquarters_lost: bool = False

@@ -31,11 +31,14 @@ _OF_GATEWAYS: Final = (
     "wan.static_routes",
     "wan.lan_settings",
 )
+_OF_IPV6_HOSTS: Final = ("ipv6_suffix", "ipv6_open_ports")
 
 
 def ended_connections(records: Sequence[ChangeRecord]) -> list[Callable[[], SitePanel]]:
     """Compute the changed specs; see ``Section.effects``."""
     names = [each.key[0] for each in records if each.section in _OF_GATEWAYS]
+    reservations = (each for each in records if each.section == "wan.dhcp_reservations")
+    names += (each.key[0] for each in reservations if any(map(each.before.get, _OF_IPV6_HOSTS)))
     policies = [each.object_id for each in records if each.section == "wan.zone_policies"]
     changed = {
         section: [each.object_id for each in records if (each.section, each.action) == (section, "update")]
@@ -78,9 +81,8 @@ def _panel(
 ) -> SitePanel:
     questions, rows, unknown = {}, [], []
     for gateway in Device.objects.filter(pk__in=lans):
-        lan = {
-            name: value for name, value in lans[gateway.pk].items() if name not in ("reservations", "leases")
-        }
+        lan = {name: value for name, value in lans[gateway.pk].items() if name != "leases"}
+        lan["reservations"] = [each for each in lan.get("reservations", ()) if "ipv6_suffix" in each]
         lan["filters"] = [{"allowed": dict.fromkeys(each["allowed"], ())} for each in lan.get("filters", ())]
         active = gateway.standby.at_work if hasattr(gateway, "standby") else gateway
         questions[gateway] = Question(

@@ -85,7 +85,7 @@ def routed_networks(gateway: Device) -> dict[str, str]:
 
 def network_prefixes(gateway: Device) -> dict[str, list[str]]:
     """Return name -> prefixes of a gateway's networks."""
-    return {row.name: row.prefixes for row in LanNetwork.objects.filter(gateway=gateway)}
+    return {row.name: row.current_prefixes for row in LanNetwork.objects.filter(gateway=gateway)}
 
 
 def resolver_addresses(gateway: Device) -> list[str]:
@@ -106,7 +106,8 @@ def list_uses(name: str) -> Iterator[ListUse]:
 
 def home_prefixes(site_id: int) -> Iterator[str]:
     """Yield the networks, virtual subnets and learned prefixes of a site and its branches, and its remote prefixes."""
-    gateways = set(Device.objects.filter(site=site_id).values_list("pk", flat=True))
+    own = set(Device.objects.filter(site=site_id).values_list("pk", flat=True))
+    gateways = set(own)
     served = SitePair.objects.filter(gateway_b__in=gateways).values_list("gateway_a", "remote_prefixes")
     for branch, remote_prefixes in list(served):
         gateways.add(branch)
@@ -114,7 +115,7 @@ def home_prefixes(site_id: int) -> Iterator[str]:
     subnets = VirtualSubnet.objects.filter(pair__gateway_a__in=gateways, origin=VirtualSubnet.USER)
     yield from subnets.values_list("prefix", flat=True)
     for network in LanNetwork.objects.filter(gateway__in=gateways):
-        yield from network.prefixes
+        yield from network.current_prefixes if network.gateway_id in own else network.prefixes
     for accepted in BgpNeighbour.objects.filter(gateway__in=gateways).values_list("accepted", flat=True):
         yield from accepted
     yield from StaticRoute.objects.filter(gateway__in=gateways).values_list("prefix", flat=True)

@@ -52,6 +52,7 @@ def ended_connections(site: Site, lan: LanSpec, internet: InternetPolicy | None 
         for own, prefix in zip(network.addresses, network.prefixes, strict=True)
         if (network.device, own) not in kept
     ]
+    delegated = [each.delegated_prefix for each in site.lan.networks if each.delegated]
     routed = [*(each.prefix for each in lan.routes), *(one for each in lan.networks for one in each.prefixes)]
     unrouted = [
         one
@@ -84,9 +85,11 @@ def ended_connections(site: Site, lan: LanSpec, internet: InternetPolicy | None 
         is_moved = bool(was) and not any(
             stays & {(address, uplink), (address, "")} for address, uplink in was
         )
+        is_moved |= is_outside and before.is_open(opened) and not after.is_open(opened)
         is_lost = is_moved or is_cut_off(opened.client) or is_cut_off(opened.server)
         if internet and not (is_outside or opened.server.interface == GATEWAY):
             is_closed = not internet.uses(mode) or _is_off(opened, internet)
+            is_closed |= internet.mode != LOCAL and bool(containing(opened.client.address, delegated))
             is_lost |= is_closed and not before.is_inside(opened.server.address)
         return (is_lost or not after.allows(opened)) and before.allows(opened)
 

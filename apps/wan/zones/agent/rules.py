@@ -8,6 +8,7 @@ hooks instead of the forward hook, and has no interface on the side of the other
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import cache, partial
 from itertools import product
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -15,13 +16,14 @@ from typing import Final, NamedTuple
 from apps.wan.formats.direct_spec import DIRECT_INTERFACE, DIRECT_PORT, DIRECT_PROBE_PORT
 from apps.wan.formats.dns_views import running_views
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
+from apps.wan.formats.lan_ipv6 import counterparts, openings
 from apps.wan.formats.lan_spec import NO_LAN, NTP_PORT, PROTOCOLS, LanSpec, is_mac
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
 from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.lan.engine.dhcp_options import DNS_SERVER, option_values
 from apps.wan.lan.engine.name_access import covers_dns
-from apps.wan.shared.agent.nft import interface_set, prefix_list, prefix_set
+from apps.wan.shared.agent.nft import interface_set, prefix_list, prefix_set, service_match
 from apps.wan.shared.engine.addresses import of_version, version_of
 from apps.wan.shared.engine.site_prefixes import PRIVATE as LOCAL_RANGES
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
@@ -190,6 +192,7 @@ class _Table:
             Outcomes(site.lan, version, counts=counts, exports=site.exports),
         )
         self._rules = [(at, rule) for at, rule in enumerate(site.lan.rules, 1) if self._is_in_force(rule)]
+        self._counterparts = cache(partial(counterparts, site.lan))
         self._reached: dict[int, ZoneRule] = {}
         self._dns = DnsRules(
             site.lan,
@@ -327,6 +330,9 @@ class _Table:
                 yield f"{source} != @restricted ip {client.address} {prefix_list(forward.sources)} {allowed}"
             else:
                 yield from (f"{source} != @restricted {allowed}", f"ct status dnat {allowed}")
+        for address, opened in openings(self._lan) if self._version == 6 else ():
+            target = f"ip6 {server.address} {address} {service_match(opened, server.port)}"
+            yield f'{source} != @restricted {target} {accept} comment "an open IPv6 port of this host"'
         (internet,) = self._matches(Endpoint("internet"), server)
         yield f'{source} @{INTERNET_ONLY} {internet} {accept} comment "this network reaches the Internet"'
         yield f"{source} @{INTERNET_ONLY} goto guest"
@@ -395,8 +401,8 @@ class _Table:
             for each in (rule.source, rule.destination)
         ]
         alternatives = (
-            self._end_matches(rule, ends[0], client),
-            self._end_matches(rule, ends[1], server),
+            self._end_matches(rule, ends[0], client, is_source=True),
+            self._end_matches(rule, ends[1], server, is_source=False),
             self._services(rule.services, server),
             [self._site.ipsec.unnamed(rule, client.interface, server.interface, self._lan)],
         )
@@ -404,12 +410,15 @@ class _Table:
             self._reached[number] = rule
             yield " ".join(filter(None, (*matches, f"goto rule{number}")))
 
-    def _end_matches(self, rule: ZoneRule, endpoint: Endpoint, end: _End) -> list[str]:
+    def _end_matches(self, rule: ZoneRule, endpoint: Endpoint, end: _End, *, is_source: bool) -> list[str]:
         is_widened = not self._counts and rule.action == "allow" and self._groups.has_hosts(endpoint)
         public = [
             f"{self._ip} {end.address} != {listed(of_version(self._version, LOCAL_RANGES))}"
         ] * is_widened
-        return [*self._matches(endpoint, end), *public]
+        is_denied = is_source and rule.action == "deny"
+        own = self._counterparts(endpoint, is_denied_source=is_denied) if self._version == 6 else ()
+        delegated = [f"ip6 {end.address} {listed(own)}"] if own else []
+        return [*self._matches(endpoint, end), *public, *delegated]
 
     def _services(self, services: Collection[Service], server: _End) -> list[str]:
         found = [

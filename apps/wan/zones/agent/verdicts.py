@@ -1,11 +1,12 @@
 """What the rules of ``rules.py`` decide for a connection, without installing them."""
 
 from collections.abc import Iterable
-from functools import cache
+from functools import cache, partial
 from typing import Final, NamedTuple
 
 from apps.wan.formats.dns_views import filters_of, view_of
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
+from apps.wan.formats.lan_ipv6 import counterparts, openings
 from apps.wan.formats.lan_spec import NTP_PORT, PROTOCOLS, Forward
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.shared.engine.addresses import of_version, version_of
@@ -62,6 +63,8 @@ class Policy:
         self.is_inside = cache(lambda address: bool(containing(address, inside)))
         self._rules = [rule for rule in site.lan.rules if rule not in site.idle]
         self._prefixes = cache(lambda endpoint: set(site.lan.prefixes_of(endpoint)))
+        self._counterparts = cache(partial(counterparts, site.lan))
+        self._openings = openings(site.lan)
         self._is = cache(self._matches)
         self._listed = cache(lambda name, version: set(site.listed_prefixes(name, version)))
 
@@ -90,6 +93,12 @@ class Policy:
             return is_service or not self._is_restricted(opened.client)
         return self._preset_allows(opened)
 
+    def is_open(self, opened: Opened) -> bool:
+        """Whether a connection is one to an open IPv6 port of a host."""
+        return _is_among(
+            (each.service for each in self._openings if each.address == opened.server.address), opened
+        )
+
     def _refuses_dns(self, opened: Opened) -> bool:
         client, server, _, port, _ = opened
         if port not in (DNS_PORT, DOT_PORT) or not self._lan.has_resolver:
@@ -111,7 +120,8 @@ class Policy:
                 return True
         if zone == INTERNET_ONLY:
             return self._is(Endpoint("internet"), server)
-        return not self._is_restricted(server) or self._is(Endpoint("zone", TRUSTED), client)
+        is_reachable = not self._is_restricted(server) or self.is_open(opened)
+        return is_reachable or self._is(Endpoint("zone", TRUSTED), client)
 
     def _is_needed(self, opened: Opened) -> bool:
         """Whether it goes to a port of the gateway that no rule closes."""
@@ -135,6 +145,9 @@ class Policy:
             ):
                 return False
             is_gone = endpoint.kind == "site" and endpoint.value not in (self._lan.sites or ())
+            is_denied = end is opened.client and rule.action == "deny"
+            if containing(end.address, self._counterparts(endpoint, is_denied_source=is_denied)):
+                continue
             if not self._is(Endpoint("sites") if is_gone and rule.action == "deny" else endpoint, end):
                 return False
         return not rule.services or _is_among(self._lan.services_of(rule), opened)

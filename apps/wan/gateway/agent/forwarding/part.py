@@ -51,7 +51,9 @@ class ForwardingPart(Part):
     def _turn_on(self) -> None:
         links = [link for pair in self.state.running for link in pair.links]
         settings = self.state.settings
-        has_own_ipv6 = settings.internet and any(each.address6 for each in settings.lan.networks)
+        has_own_ipv6 = self.state.delegations or (
+            settings.internet and any(each.address6 for each in settings.lan.networks)
+        )
         versions = (4, 6) if has_own_ipv6 or any(link.peer6 for link in links) else (4,)
         off = {FORWARDING[each]: "0" for each in versions if read_sysctl(FORWARDING[each]) == "0"}
         forward_ipv4({link.interface for link in links})

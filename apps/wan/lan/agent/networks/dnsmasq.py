@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import ip_interface
 from typing import Final
 
+from apps.wan.formats.lan_ipv6 import reserved_in
 from apps.wan.formats.lan_spec import MAX_HOSTS, LanSpec, Network
 from apps.wan.lan.engine.dhcp_options import (
     BOOT_FILE,
@@ -32,6 +33,8 @@ from apps.wan.zones.engine.rules import TRUSTED
 
 # In dhcp-host, these are a lease time or a keyword. Such a name still resolves, by its host-record.
 _NO_HOST_NAME: Final = re.compile("[0-9]+[smhdw]?|ignore|infinite")
+# The shortest there is, so that a host soon follows a new prefix.
+_RESERVED_LEASE: Final = "2m"
 # Browsers load their proxy settings from a host of this name.
 _NO_WPAD: Final = ("dhcp-name-match=set:wpad,wpad", "dhcp-ignore-names=tag:wpad")
 # Answers from the cache reach no set, and a new agent does not know their addresses. This line restarts dnsmasq.
@@ -64,6 +67,8 @@ def dns_lines(lan: LanSpec, upstream: Upstream) -> Iterator[str]:
     yield from (
         f"host-record={each.name}.{dns.domain},{each.address}" for each in lan.reservations if each.name
     )
+    for host, addresses in (each for network in lan.networks for each in reserved_in(lan, network)):
+        yield from (f"host-record={host.name}.{dns.domain},{each}" for each in addresses if host.name)
     if not asks_inside(lan, upstream):
         yield "bogus-priv"  # no server on the Internet knows the names of private addresses
     yield from general_lines(lan, upstream)
@@ -102,13 +107,18 @@ def _network_lines(tag: str, network: Network, lan: LanSpec, advertised: str) ->
     yield f"dhcp-range=set:{tag},{dhcp.first},{dhcp.last},{own.netmask},{dhcp.lease_minutes}m"
     if network.zone != TRUSTED:  # so that a guest cannot take the name of a trusted host
         yield f"domain={network.name}.{dns.domain},{own.network}"
-    servers = [_ip(each) for each in network.addresses] if dns.has_resolver else dns.servers
+    fixed = [_ip(each) for each in (network.address, network.address6) if each]
+    servers = fixed if dns.has_resolver else dns.servers
     defaults = {ROUTER: str(own.ip), DNS_SERVER: ",".join(of_version(4, servers))}
     if lan.serves_time:
         defaults[NTP_SERVER] = str(own.ip)
     yield from _option_lines(tag, defaults | option_values(dhcp.options))
-    if network.address6:
-        yield f"dhcp-range=set:{tag},{ip_interface(network.address6).network[0]},ra-only,64,1h"
+    reserved = list(reserved_in(lan, network))
+    for host, addresses in reserved:
+        yield ",".join([f"dhcp-host={host.mac}", *(f"[{each}]" for each in addresses), _RESERVED_LEASE])
+    if prefixes := of_version(6, network.prefixes):
+        mode = "static,slaac" if reserved else "ra-only"
+        yield from (f"dhcp-range=set:{tag},{_ip(each)},{mode},64,1h" for each in prefixes)
         yield ",".join(
             [f"dhcp-option=tag:{tag},option6:dns-server", *(f"[{each}]" for each in of_version(6, servers))]
         )

@@ -38,7 +38,10 @@ class OldPrefixes:
         """
         current = {(each.device, prefix) for each in networks for prefix in each.prefixes}
         left = {
-            f"{each.device} {each.address6}": REPEAT_COUNT for each in networks if each.address6 and each.dhcp
+            f"{each.device} {own}": REPEAT_COUNT
+            for each in networks
+            for own in (each.address6, each.delegated)
+            if own and each.dhcp
         }
         is_due = time.monotonic() >= self._sent_s + EVERY_S
         for place, count in self._left.items():

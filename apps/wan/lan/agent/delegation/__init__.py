@@ -1,0 +1,1 @@
+"""IPv6 prefixes that providers delegate."""

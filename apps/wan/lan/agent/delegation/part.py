@@ -1,0 +1,141 @@
+"""Prefix delegation as a part of a gateway. It fills in the networks' addresses, which all later parts then follow."""
+
+import asyncio
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from apps.wan.diagnostics.engine.diagnosis import Result
+from apps.wan.formats.lan_ipv6 import subnet_of
+from apps.wan.formats.lan_spec import LanSpec, Network
+from apps.wan.formats.uplink_spec import UplinkSpec
+from apps.wan.internet.engine.policy import LOCAL
+from apps.wan.lan.agent.delegation.client import DelegationClient
+from apps.wan.shared.agent.part import Delegation, GatewayState, Part
+from apps.wan.shared.agent.uplinks import own_policy
+from nfvportal.agent.role import RoleContext
+from nfvportal.datapath.linux.uplinks import find_ipv6_router
+
+# A provider gets so long to answer before a network without a prefix is a fault.
+PATIENCE_S: Final = 60.0
+_NO_ROUTER: Final = "{} has no IPv6 router; let the gateway's system accept router advertisements there"
+
+
+class DelegationPart(Part):
+    """Asks each provider for a prefix while this gateway is the active one, and breaks out locally."""
+
+    name = "ipv6_subnet"
+    is_site_wide = True
+
+    def __init__(self, context: RoleContext, state: GatewayState) -> None:
+        super().__init__(context, state)
+        self._folder = context.state_dir / "delegation"
+        self._clients = {each.name: DelegationClient(each) for each in self._folder.glob("*")}
+        self._problems: Mapping[str, str] = {}
+        self._report: Mapping[str, object] = {}
+        self._complete_s = time.monotonic()
+
+    async def reconcile(self) -> None:
+        """Keep the clients, and give each network its subnet of the first provider that has one for it."""
+        state, uplinks = self.state, self._asking()
+        try:
+            if uplinks or self._clients:
+                state.delegations = await asyncio.to_thread(self._ask, uplinks)
+        finally:  # a new spec has no addresses yet
+            lan = self.with_addresses(state.settings.lan)
+            if lan is not state.settings.lan:
+                state.settings, state.is_new = replace(state.settings, lan=lan), True
+        subnets = [self._state_of(each) for each in lan.networks if uplinks and each.ipv6_subnet is not None]
+        report = {"delegations": list(self._uplink_states()), "ipv6_subnets": subnets} if subnets else {}
+        state.has_news |= report != self._report
+        self._report = report
+        state.set_findings(self, self._findings(subnets))
+
+    def with_addresses(self, lan: LanSpec) -> LanSpec:
+        """Return LAN settings with the delegated addresses; the same object if it has them."""
+        networks = tuple(replace(each, delegated=self._address_of(each, lan)) for each in lan.networks)
+        return lan if networks == lan.networks else replace(lan, networks=networks)
+
+    def report(self) -> Mapping[str, object]:
+        """Return the prefix of each uplink and network, or why it has none."""
+        return self._report
+
+    async def withdraw(self) -> None:
+        """End the clients."""
+        self.state.delegations, self._report = await asyncio.to_thread(self._ask, ()), {}
+
+    def _asking(self) -> Sequence[UplinkSpec]:
+        """Return the uplinks to ask, in an order that no outage changes: a new prefix ends all connections."""
+        state = self.state
+        if not state.is_active or all(each.ipv6_subnet is None for each in state.settings.lan.networks):
+            return ()
+        policy = own_policy(state.settings, state.specs_of(state.described))
+        uplinks = state.own_uplinks if policy and policy.mode == LOCAL else ()
+        return sorted(uplinks, key=lambda each: each.is_metered)
+
+    def _ask(self, uplinks: Sequence[UplinkSpec]) -> dict[str, Delegation]:
+        for name in self._clients.keys() - {each.name for each in uplinks}:
+            self._clients[name].remove()
+            del self._clients[name]
+        delegations, problems = {}, {}
+        for each in uplinks:
+            client = self._clients.setdefault(each.name, DelegationClient(self._folder / each.name))
+            try:
+                problems[each.name] = client.keep(self.state.settings.lan.client_id, each.number)
+            except OSError as error:
+                problems[each.name] = str(error)
+            if prefix := client.prefix():
+                delegations[each.name] = Delegation(prefix, find_ipv6_router(each.name, each.router))
+        self._problems = problems
+        return delegations
+
+    def _offered(self, network: Network, lan: LanSpec) -> str:
+        """Return the prefix for a network; empty if no provider has one."""
+        fixed = {prefix for each in lan.networks for prefix in each.fixed_prefixes}
+        subnets = (subnet_of(each.prefix, network.ipv6_subnet) for each in self.state.delegations.values())
+        return next((each for each in subnets if each and each not in fixed), "")
+
+    def _address_of(self, network: Network, lan: LanSpec) -> str:
+        """The chains would not recognise the hosts in a prefix that they do not know yet."""
+        prefix = self._offered(network, lan)
+        is_usable = prefix and network.inspected_prefix in (None, prefix)
+        return prefix.replace("/", "1/") if is_usable else ""
+
+    def _uplink_states(self) -> Iterator[Mapping[str, str]]:
+        for name, problem in self._problems.items():
+            own = self.state.delegations.get(name)
+            lack = _NO_ROUTER.format(name) if own and not own.route else ""
+            yield {"name": name, "prefix": own.prefix if own else "", "problem": problem or lack}
+
+    def _state_of(self, network: Network) -> Mapping[str, str]:
+        delegations = self.state.delegations.values()
+        prefix = self._offered(network, self.state.settings.lan)
+        if network.delegated:
+            is_routed = any(
+                each.route and subnet_of(each.prefix, network.ipv6_subnet) for each in delegations
+            )
+            problem = "" if is_routed else "no uplink with a prefix has an IPv6 router"
+        elif prefix:
+            problem = f"it takes {prefix} once the portal has given that to the service chains"
+        elif delegations:
+            prefixes = ", ".join(each.prefix for each in delegations)
+            problem = (
+                f"subnet {network.ipv6_subnet} does not fit into {prefixes}, or a network has it already"
+            )
+        else:
+            problem = next(filter(None, self._problems.values()), "no provider has delegated a prefix")
+        return {"name": network.name, "prefix": prefix, "problem": problem}
+
+    def _findings(self, subnets: Sequence[Mapping[str, str]]) -> list[Result]:
+        lacking = [each for each in subnets if each["problem"]]
+        if not lacking:
+            self._complete_s = time.monotonic()
+        fix = "See IPv6 from providers on the site's LAN tab."
+        return [
+            Result(
+                "lan", "failed", f"The network {each['name']} has no IPv6 Internet: {each['problem']}.", fix
+            )
+            for each in lacking
+            if time.monotonic() > self._complete_s + PATIENCE_S
+        ]

@@ -1,0 +1,119 @@
+"""The IPv6 prefixes that a site has from its providers, and its hosts' addresses in them: their states and panels."""
+
+from collections.abc import Collection, Iterable, Iterator
+from typing import NamedTuple
+
+from django.utils.text import capfirst
+
+from apps.wan.formats.lan_ipv6 import is_partly_named, subnet_of
+from apps.wan.internet.engine.policy import LOCAL, PRIVATE
+from apps.wan.internet.portal.models import wan_settings_of
+from apps.wan.internet.portal.specs import gateway_access
+from apps.wan.lan.engine.values import host_address
+from apps.wan.lan.portal.models import DhcpReservation, LanNetwork
+from apps.wan.lan.portal.selectors import LanStatus, Status
+from apps.wan.shared.engine.addresses import of_version
+from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.shared.portal.gateway_panels import GatewayPanels, status_row
+from nfvportal.plugins import Cell, SitePanel
+
+
+class PrefixState(NamedTuple):
+    """An uplink or a network."""
+
+    name: str
+    status: Status
+    prefix: str
+
+
+def uplink_states(lan: LanStatus) -> Iterator[PrefixState]:
+    """Yield the uplinks that ask for a prefix."""
+    for name, each in lan.report.services.get("delegations", {}).items():
+        prefix, status = each.get("prefix", ""), lan.status_of(each, "delegated")
+        if status.state == "up" and not prefix:
+            status = Status("idle", "no prefix", "The provider has delegated none.")
+        yield PrefixState(name, status, prefix)
+
+
+def subnet_states(lan: LanStatus) -> Iterator[PrefixState]:
+    """Yield the networks that take one."""
+    rows = [each for each in lan.networks if each.ipv6_subnet is not None]
+    is_local = (
+        bool(rows) and gateway_access(wan_settings_of(lan.gateway), lan.gateway.pairs_a.all()).mode == LOCAL
+    )
+    for row in rows:
+        reported = lan.report.services.get("ipv6_subnets", {}).get(row.name)
+        status, prefix = lan.status_of(reported, "assigned"), (reported or {}).get("prefix", "")
+        if not is_local:
+            status = Status(
+                "idle", "inactive", "It needs local break-out; see Internet access on the tab WAN."
+            )
+        elif reported and reported["problem"] and not lan.unconfirmed:
+            status = Status("degraded", "no IPv6", f"{capfirst(reported['problem'])}.")
+        elif status.state == "up" and not row.has_dhcp:
+            status = Status("degraded", "not advertised", "Without DHCP, hosts do not learn the prefix.")
+        yield PrefixState(row.name, status, prefix)
+
+
+def prefixes_panel(own: GatewayPanels) -> SitePanel | None:
+    """Return the prefixes of networks and uplinks, if a network takes one."""
+    if not (subnets := list(subnet_states(own.status))):
+        return None
+    states = [("Network", each) for each in subnets] + [
+        ("Uplink", each) for each in uplink_states(own.status)
+    ]
+    return SitePanel(
+        "IPv6 from providers",
+        ("Of", "State", "Prefix", "Details"),
+        [status_row(Cell(f"{kind} {each.name}"), each.status, each.prefix) for kind, each in states],
+        note="The health checks of a line use IPv4, so they do not notice if only its IPv6 fails.",
+    )
+
+
+def open_ports_panel(own: GatewayPanels) -> SitePanel | None:
+    """Return the hosts with open IPv6 ports, if the site has IPv6 or any such host."""
+    lan, hosts = own.status, list(own.gateway.dhcp_reservations.exclude(ipv6_open_ports=""))
+    if not (hosts or any(each.address6 or each.ipv6_subnet is not None for each in lan.networks)):
+        return None
+    rows = []
+    for host in hosts:
+        addresses = public_addresses(lan, host)
+        status = lan.unconfirmed or (
+            Status("down", "failed", lan.error) if lan.error else Status("up", "installed")
+        )
+        if not addresses:
+            status = Status("idle", "inactive", "Its network has no global IPv6 prefix, or no DHCP.")
+        link = own.link(str(host), f"reservations/{host.pk}/")
+        rows.append(status_row(link, status, host.ipv6_open_ports, ", ".join(addresses)))
+    return SitePanel(
+        "Open IPv6 ports",
+        ("Host", "State", "Ports", "Addresses", "Details"),
+        rows,
+        "None. Open them in a host's DHCP reservation.",
+        actions=own.actions(("Add reservation", "reservations/add/")),
+    )
+
+
+def widening_note(networks: Iterable[LanNetwork], sources: Collection[str]) -> str:
+    """Return what a denial of some sources does beyond them; see ``counterparts``."""
+    delegating = (each for each in networks if each.ipv6_subnet is not None)
+    names = [each.name for each in delegating if is_partly_named(each.prefixes[0], sources)]
+    return f"In IPv6, it applies to all hosts of {', '.join(names)}." if names else ""
+
+
+def public_addresses(lan: LanStatus, host: DhcpReservation) -> list[str]:
+    """Return the addresses at which the Internet reaches a host's open ports, one for each provider."""
+    networks = (each for each in lan.networks if each.has_dhcp and containing(host.address, each.prefixes))
+    return [
+        host_address(each, host.ipv6_suffix)
+        for network in networks
+        for each in _global_prefixes(lan, network)
+    ]
+
+
+def _global_prefixes(lan: LanStatus, network: LanNetwork) -> list[str]:
+    found = [each for each in of_version(6, network.prefixes) if not containing(each, PRIVATE)]
+    if any(each.name == network.name and each.status.state == "up" for each in subnet_states(lan)):
+        delegated = (each.prefix for each in uplink_states(lan) if each.status.state == "up")
+        found += filter(None, (subnet_of(each, network.ipv6_subnet) for each in delegated))
+    return found
