@@ -1,6 +1,6 @@
 """What follows from the IPv6 prefixes that a LAN has now: its hosts' addresses, their open ports, and their rules."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from ipaddress import IPv6Network
 from typing import NamedTuple
 
@@ -32,6 +32,11 @@ def subnet_of(delegation: str, number: int | None) -> str:
     return f"{whole.network_address + (number << 64)}/64"
 
 
+def global_prefixes(prefixes: Iterable[str]) -> list[str]:
+    """Return those of IPv6 that the Internet routes."""
+    return [each for each in of_version(6, prefixes) if not containing(each, PRIVATE)]
+
+
 def reserved_in(lan: LanSpec, network: Network) -> Iterator[tuple[Host, list[str]]]:
     """Yield the hosts of a network that have IPv6 addresses reserved, each with those."""
     prefixes = of_version(6, network.prefixes)
@@ -46,8 +51,7 @@ def openings(lan: LanSpec) -> list[Opening]:
         Opening(address, Service(*service.split(":")))
         for network in lan.networks
         for host, addresses in reserved_in(lan, network)
-        for address in addresses
-        if not containing(address, PRIVATE)
+        for address in global_prefixes(addresses)
         for service in host.ipv6_open_ports.split()
     ]
 
@@ -57,22 +61,27 @@ def is_partly_named(prefix: str, named: Collection[str]) -> bool:
     return supernets(prefix).isdisjoint(named) and any(containing(each, [prefix]) for each in named)
 
 
-def counterparts(lan: LanSpec, endpoint: Endpoint, *, is_denied_source: bool) -> list[str]:
-    """Return the delegated prefixes and addresses that a rule means by its IPv4 addresses.
+def counterparts(lan: LanSpec, endpoint: Endpoint, *, is_denial: bool, is_source: bool) -> list[str]:
+    """Return the global IPv6 prefixes and addresses that a rule means by its IPv4 addresses.
 
     A whole network stands for its prefix, and a host for its reserved address. Hosts also make up IPv6 addresses, so a
-    denial for some of them takes the whole prefix; the others then use IPv4.
+    denial for some of them takes the whole prefix; the others then use IPv4. A rule can name a fixed prefix itself, so
+    that is allowed nothing by this.
     """
-    delegating = [each for each in lan.networks if each.delegated]
-    named = set(lan.prefixes_of(endpoint)) if delegating else set()
-    found = []
-    for network in delegating if named else ():
+    prefixes = [
+        (network, prefix)
+        for network in lan.networks
+        for prefix in global_prefixes(network.prefixes)
+        if is_denial or prefix == network.delegated_prefix
+    ]
+    named, found = set(lan.prefixes_of(endpoint) if prefixes else ()), []
+    for network, prefix in prefixes if named else ():
         own = network.prefixes[0]
-        if not named.isdisjoint(supernets(own)) or (is_denied_source and is_partly_named(own, named)):
-            found.append(network.delegated_prefix)
+        if not named.isdisjoint(supernets(own)) or (is_denial and is_source and is_partly_named(own, named)):
+            found.append(prefix)
         else:
             found += (
-                host_address(network.delegated_prefix, host.ipv6_suffix)
+                host_address(prefix, host.ipv6_suffix)
                 for host, _ in reserved_in(lan, network)
                 if not named.isdisjoint(supernets(host.address))
             )

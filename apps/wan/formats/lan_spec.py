@@ -229,11 +229,19 @@ class PublicAddress:
 
 @dataclass(frozen=True, slots=True)
 class Exit:
-    """The uplink by which some hosts break out while it works. Without ``address`` they get the uplink's own."""
+    """The uplink by which some hosts break out while it works. Without ``address`` they get the uplink's own.
+
+    A single host with an address has 1:1 NAT, and never gets another: its mail would bounce instead of wait.
+    """
 
     source: Annotated[str, prefix(4)]
     uplink: Annotated[str, interface_of]
     address: Annotated[str, _IPV4_OR_NONE, OMIT] = ""
+
+    @property
+    def is_one_to_one(self) -> bool:
+        """Whether it is that of such a host."""
+        return bool(self.address) and self.source.endswith("/32")
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from tests.bed.network import ip
 from tests.bed.offices import host_of
 from tests.bed.traffic import connection, connects
 from tests.support.waiting import wait_until
-from tests.system.office.test_rules_and_logs import FORMS, GATEWAY, HOST, page, tab
+from tests.system.office.paris import FORMS, GATEWAY, HOST, explained, page, tab
 
 FIRST, SECOND, RENUMBERED = "2001:db8:a::/56", "2001:db8:b::/56", "2001:db8:c::/56"
 SERVER = "2001:db8:ff::6"  # each provider has it
@@ -27,10 +27,6 @@ def test_delegation_failover_an_open_port_and_a_new_prefix(operator):
             each["name"]: (each["state"], each["prefix"])
             for each in rows["delegations"] + rows["ipv6_subnets"]
         }
-
-    def explained(**packet):
-        query = {"site": "paris", "protocol": "tcp", **packet}
-        return operator.post("interfaces/queries/inventory.explain_packet", query)["devices"][0]
 
     with (
         delegating("paris-isp1", down0=(GATEWAY, "wan1")) as first,
@@ -54,8 +50,8 @@ def test_delegation_failover_an_open_port_and_a_new_prefix(operator):
         wait_until(lambda: connects("paris-isp2", HOST, "2001:db8:b:2::25", 25), "the port is open")
         assert "2001:db8:a:2::25, 2001:db8:b:2::25" in tab(operator, "security")
         inbound = {"source": SERVER, "destination": "2001:db8:b:2::25", "interface": "wan2"}
-        assert explained(**inbound, destination_port=25)["verdict"] == "forwarded"
-        assert explained(**inbound, destination_port=22)["verdict"] == "dropped"
+        assert explained(operator, **inbound, destination_port=25)["verdict"] == "forwarded"
+        assert explained(operator, **inbound, destination_port=22)["verdict"] == "dropped"
 
         reservation = operator.row("wan/dhcp-reservations", {"mac": mac})
         with connection("paris-isp2", HOST, "2001:db8:b:2::25", 25):
@@ -64,8 +60,9 @@ def test_delegation_failover_an_open_port_and_a_new_prefix(operator):
 
         with black_hole("paris-isp1"):
             wait_until(lambda: source_at("paris-isp2") == "2001:db8:b:2::25", "IPv6 fails over")
-            assert "2001:db8:b:2::25" in str(
-                explained(source="2001:db8:a:2::25", destination=SERVER, destination_port=443)
+            outbound = {"source": "2001:db8:a:2::25", "destination": SERVER, "destination_port": 443}
+            operator.wait(
+                lambda: "2001:db8:b:2::25" in str(explained(operator, **outbound)), "so does the explanation"
             )
 
         first.delegate(down0=RENUMBERED)

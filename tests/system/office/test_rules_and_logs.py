@@ -9,26 +9,16 @@ from tests.bed.processes import Processes, run
 from tests.bed.rsyslog import Rsyslog, needs_rsyslog
 from tests.bed.traffic import connects
 from tests.support.examples import repetitions
-from tests.support.form_pages import FormPage
 from tests.support.waiting import wait_until
+from tests.system.office.paris import FORMS, GATEWAY, HOST, explained, page, tab
 
-GATEWAY, HOST = "paris-gw", "paris-host"
-FORMS = f"/wan/gateways/{GATEWAY}"
 SECOND, LAB = "192.168.1.25", "10.11.50.10"
-
-
-def page(operator, path):
-    return FormPage(operator.browser, path)
 
 
 def rules_set(operator, *rows, **more):
     cells = {f"rules-{at}": [row[at] for row in rows] for at in range(5)}
     page(operator, f"{FORMS}/policies/add/").save(**cells, **more)
     operator.wait_applied(GATEWAY)
-
-
-def tab(operator, name):
-    return page(operator, f"/sites/{operator.row('inventory/sites', 'paris')['id']}/{name}/").text
 
 
 def test_groups_a_schedule_a_second_address_and_a_route(operator):
@@ -46,9 +36,7 @@ def test_groups_a_schedule_a_second_address_and_a_route(operator):
     assert not connects(HOST, "web", WEB, 444)
     assert "Never matches: rule 2" in tab(operator, "security")
     packet = {"source": host, "destination": WEB, "protocol": "tcp", "destination_port": 444}
-    assert "zone rule 2" in str(
-        operator.post("interfaces/queries/inventory.explain_packet", packet | {"site": "paris"})
-    )
+    assert "The rule is “deny network:lan to internet" in str(explained(operator, **packet))
     page(operator, f"/config/objects/rule_groups/{operator.row('rule-groups', 'tills')['id']}/").save(
         entries="10.11.1.9"
     )
@@ -65,6 +53,9 @@ def test_groups_a_schedule_a_second_address_and_a_route(operator):
         lambda: run(*inside(HOST, "ping", "-c1", "-W1", "-I", LAB, WEB), may_fail=True).count("1 received"),
         "the lab is routed",
     )
+
+    neighbours = {"source": LAB, "destination": "10.11.1.50", "protocol": "icmp"}
+    assert explained(operator, **neighbours)["verdict"] == "depends", "the router delivers it itself"
 
     def states():
         status = operator.get(f"wan/lan-status/?gateway={GATEWAY}")

@@ -230,7 +230,7 @@ class Model:
         names = ["internet", "list:web", "addresses:web"] if end == "web" else [f"site:{end[:2]}"]
         if end != "web":
             names += [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
-        if end[:2] == site and is_delegated(self.state, end):
+        if end[:2] == site and its_address.startswith("2001:"):  # the walk names addresses only to deny them
             names.append(address(self.state, end))
         return word in ("any", its_address, *names, *PEOPLE * ((site, end) == ("b1", LAPTOP)))
 
@@ -374,6 +374,8 @@ class Model:
             if flow.kind == "steady" or self.translated(flow) != flow:
                 return Outcome("?")  # an open connection keeps its address
             exits = (chosen if chosen in (FOR_NETWORK, FOR_HOST) else public(site, chosen),)
+        elif (flow.client, mode, self.state["b1.exit"]) == ("b1a", "local", FOR_HOST):
+            return Outcome(None if self.translated(flow) == flow else "?")  # it has no other address
         if flow.kind == "steady" and classes:
             return Outcome("?")  # "a connection's first packet decides"
         return Outcome("web" if mode != "off" and self.allow(sites, flow, "web") else None, exits, sites)

@@ -3,13 +3,15 @@
 import time
 
 import pytest
+from django.db.models import F
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.tasks import ingest_gateway_samples, reconcile_state
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.desired_states import devices_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, Site
 from tests.support.people import session_client
 from tests.support.remembered import remembered
 from tests.unit.wan.branches import device_make
@@ -89,3 +91,14 @@ def post(client, table, status=201, **body):
     response = client.post(f"/api/v1/wan/{table}/", body, content_type="application/json")
     assert response.status_code == status, response.content
     return response
+
+
+def refusal(client, table, **body):
+    (error,) = add(client, table, 400, **body)["errors"]
+    return f"{error['field']}: {error['limit']}"
+
+
+def all_applied():
+    devices_reconcile()
+    Device.objects.update(status="online")
+    DesiredState.objects.update(applied_revision=F("revision"), applied_ok=True)

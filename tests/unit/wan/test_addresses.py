@@ -3,17 +3,25 @@
 import pytest
 
 from apps.wan.formats.lan_spec import Exit, StaticRoute
+from nfvportal.portal.inventory.models import Interface
 from tests.support.form_pages import FormPage
-from tests.unit.wan.shop_lan import CAMERA, add, branch_add, change, lan_of, pairs_of, post
+from tests.unit.wan.shop_lan import (
+    CAMERA,
+    add,
+    all_applied,
+    branch_add,
+    change,
+    device,
+    lan_of,
+    pairs_of,
+    post,
+    refusal,
+    state_report,
+)
 from tests.unit.wan.shop_lan import admin as admin
 
 LAB = {"prefix": "10.77.0.0/24", "via": "10.11.1.2"}
 SECOND = {"address": "198.51.100.10", "uplink": "wan1"}
-
-
-def refusal(client, table, **body):
-    (error,) = add(client, table, 400, **body)["errors"]
-    return f"{error['field']}: {error['limit']}"
 
 
 def test_a_route_stays_at_its_site_until_it_is_offered(admin):
@@ -43,6 +51,8 @@ def test_a_route_stays_at_its_site_until_it_is_offered(admin):
         ({"prefix": "0.0.0.0/0"}, "prefix: must be /8 or longer"),
         ({"prefix": "10.11.1.128/25"}, "prefix: is part of the gateway's own network"),
         ({"prefix": "10.77.0.1/24"}, "prefix: must be an IPv4 prefix"),
+        ({"prefix": "10.77.0.0"}, "prefix: needs its length, like 10.77.0.0/24"),
+        ({"via": "10.11.1.255"}, "via: must not be the first or last address"),
         ({"via": "10.99.0.1"}, "via: must be another machine in a network of this site"),
         ({"via": "10.11.1.1"}, "via: must be another machine"),
         ({"via": "fd00::1"}, "via: must be an IPv4 address"),
@@ -50,6 +60,62 @@ def test_a_route_stays_at_its_site_until_it_is_offered(admin):
 )
 def test_a_route_that_cannot_work_is_refused(admin, changed, words):
     assert words in refusal(admin, "static-routes", **LAB | changed)
+
+
+def test_addresses_and_routes_are_checked_against_what_the_uplinks_report(admin):
+    Interface.objects.filter(device__name="shop-gw", name="wan1").update(
+        reported_addresses=["198.51.100.2/28"]
+    )
+    assert "is in the network 198.51.100.0/28 of wan1" in refusal(
+        admin, "public-addresses", **SECOND | {"uplink": "wan2"}
+    )
+    for address in ("198.51.100.2", "198.51.100.15"):
+        assert "the first or last of" in refusal(admin, "public-addresses", **SECOND | {"address": address})
+    assert "own network 198.51.100.0/28" in refusal(
+        admin, "static-routes", **LAB | {"prefix": "198.51.100.0/28"}
+    )
+
+
+def test_a_published_host_is_listed_needs_a_reservation_and_fails_with_its_line(admin):
+    form = FormPage(admin, "/wan/gateways/shop-gw/addresses/add/")
+    assert (
+        "may give 10.11.1.200 to another host"
+        in form.send(**SECOND, host="10.11.1.200", open_ports="tcp:25").text
+    )
+    form.confirm()
+    assert (
+        "198.51.100.10 tcp:25 10.11.1.200"
+        in FormPage(admin, f"{device().site.get_absolute_url()}security/").text
+    )
+    all_applied()
+    installed = [{"name": "198.51.100.10", "problem": ""}]
+    for state in ("up", "down"):
+        providers = [{"uplink": "wan1", "state": state, "is_active": True, "has_route": True}]
+        state_report(pairs=[], public_addresses=installed, forwards=installed, providers=providers)
+        assert (
+            admin.get("/api/v1/wan/lan-status/?gateway=shop-gw").json()["public_addresses"][0]["state"]
+            == state
+        )
+
+
+def test_the_preview_names_rules_that_cannot_work(admin):
+    add(admin, "static-routes", **LAB)
+    add(admin, "public-addresses", **SECOND, host="10.11.1.25")
+    rules = [
+        "deny 10.77.0.0/24 to network:lan",
+        "deny internet to 198.51.100.10 tcp:25",
+        "deny any to internet",
+        "allow network:lan to internet",
+    ]
+    form = FormPage(admin, "/wan/gateways/shop-gw/policies/add/")
+    preview = form.send(rules="\n".join(rules)).text
+    assert "Rule 1 at shop-gw: Not enforced: both ends are in or behind the network lan" in preview
+    assert (
+        "Rule 2 at shop-gw: No effect: rules see a packet after NAT, so name the address 10.11.1.25"
+        in preview
+    )
+    assert "Rule 4 at shop-gw: Never matches: rule 3" in preview
+    assert "needs its kind, like network:guests" in form.send(rules="deny guests to internet").errors
 
 
 def test_one_to_one_nat_opens_no_port_by_itself(admin):

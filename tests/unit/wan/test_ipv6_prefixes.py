@@ -8,9 +8,20 @@ from nfvportal.portal.inventory.models import Device, Interface
 from tests.support.chains import deployed, runnable, servers_report
 from tests.support.configuration import apply
 from tests.support.devices import desired_spec
-from tests.unit.wan.shop_lan import GUESTS, MAC, add, change, device, lan_of, page_of, post, state_report
+from tests.unit.wan.shop_lan import (
+    GUESTS,
+    MAC,
+    add,
+    all_applied,
+    change,
+    device,
+    lan_of,
+    page_of,
+    post,
+    refusal,
+    state_report,
+)
 from tests.unit.wan.shop_lan import admin as admin
-from tests.unit.wan.test_addresses import refusal
 
 HOST = {"mac": MAC, "address": "10.11.1.25"}
 
@@ -33,6 +44,7 @@ def delegate(prefix, problem=""):
 
 
 def states(client):
+    all_applied()
     status = client.get("/api/v1/wan/lan-status/?gateway=shop-gw").json()
     return [(each["name"], each["state"]) for each in status["ipv6_subnets"] + status["delegations"]]
 

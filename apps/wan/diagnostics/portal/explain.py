@@ -1,6 +1,7 @@
 """The gateway's stages of "Explain a packet": class, reservation, Internet access, TCP proxy, link and queue."""
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 from django.urls import reverse
@@ -30,6 +31,19 @@ def steps(known: Explanation) -> list[Step]:
     if facts.get("is_standby"):
         message = "This gateway is the standby. It has no tunnels, and hosts send to the active one."
         found.append(Step("arrival", "standby", known.device.name, message, position=-1))
+    if network := _name(facts, "same_network"):
+        message = (
+            f"Both ends are in or behind the network {network}, so the packet is delivered without the gateway. "
+            "The following steps apply only if its sender hands it to the gateway."
+        )
+        found.append(Step("arrival", "network", network, message, "depends", position=-1))
+    if rule := text_of("zone_rule", facts.get("zone_rule", ""), 300):
+        found = [
+            replace(step, message=f"{step.message} The rule is “{rule}”.")
+            if ": zone rule " in step.message
+            else step
+            for step in found
+        ]
     if "proxy" in facts:
         found = [step for step in found if step.kind != "proxy"]
         return [*found, *_proxy_steps(known, object_of("proxy", facts["proxy"]))]

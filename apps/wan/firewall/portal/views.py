@@ -1,26 +1,22 @@
 """The firewall of a site's gateways, on its tab Security."""
 
 from collections.abc import Iterator
-from functools import cache, partial
 from typing import Final
 
-from django.contrib.auth.models import User
 from django.http import HttpRequest
 
 from apps.wan.firewall.portal.specs import exceptions_of
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.history.portal.models import LanHost
 from apps.wan.internet.portal.models import wan_settings_of
-from apps.wan.lan.portal.ipv6 import open_ports_panel, widening_note
-from apps.wan.lan.portal.specs import groups_of
+from apps.wan.lan.portal.ipv6 import open_ports_panel
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels, status_row
-from apps.wan.zones.engine.rules import Endpoint, rules_of
+from apps.wan.zones.engine.rules import rules_of
 from apps.wan.zones.engine.schedules import schedule_text
+from apps.wan.zones.portal.remarks import Remarks
 from apps.wan.zones.portal.selectors import age_text, rule_hits
-from nfvportal.common.inputs.groups import prefixes_in
 from nfvportal.plugins import Cell, SitePanel
 from nfvportal.portal.inventory.models import Site
-from nfvportal.portal.lists.selectors import empty_lists
 
 PRESETS: Final = (
     "Without a matching rule, trusted networks reach everything, Internet-only networks the Internet, and isolated "
@@ -56,30 +52,12 @@ def helpers(request: HttpRequest, site: Site) -> Iterator[SitePanel]:
 def _rules(own: GatewayPanels) -> SitePanel:
     status, policy = own.status, own.status.settings.zone_policy
     rules = rules_of(policy.rules if policy else ())
-    named = {name for rule in rules for name in rule.names("site")}
-    sites = set(Site.objects.filter(name__in=named).values_list("name", flat=True))
-    rows, remark = [], cache(partial(_remark, own, sites))
-    groups = groups_of(rules) if any(each.ipv6_subnet is not None for each in status.networks) else {}
-    widening = cache(lambda end: widening_note(status.networks, prefixes_in(end.members(groups))))
-    for rule, hits in zip(rules, rule_hits(status), strict=False):
+    rows, remarks = [], Remarks(status, rules)
+    for at, (rule, hits) in enumerate(zip(rules, rule_hits(status, finds_hidden=False), strict=False)):
         services = " ".join(map(str, rule.services)) or "all"
         ends = rule.source, rule.destination, services, schedule_text(rule.schedule) or "always"
-        hidden = (
-            f"Never matches: rule {hits['hidden_by']} takes all its traffic." if hits["hidden_by"] else ""
-        )
         last = age_text(hits["last_hit_at_s"]) if hits["last_hit_at_s"] else ""
-        texts = (
-            hits["number"],
-            rule.action,
-            *ends,
-            f"{hits['hit_count']:,}",
-            last,
-            remark(rule.action, rule.source)
-            or remark(rule.action, rule.destination)
-            or hidden
-            or (widening(rule.source) if rule.action == "deny" else "")
-            or rule.comment,
-        )
+        texts = (at + 1, rule.action, *ends, f"{hits['hit_count']:,}", last, remarks.of(at) or rule.comment)
         rows.append([Cell(str(each)) for each in texts])
     edit = ("Edit rules", f"policies/{policy.pk}/") if policy else ("Add rules", "policies/add/")
     doubt = status.unconfirmed.message if status.unconfirmed else status.error
@@ -100,23 +78,6 @@ def _rules(own: GatewayPanels) -> SitePanel:
         actions=own.actions(edit, ("Select a policy", "settings/policy/"))
         + [Cell("Address and port groups", "/lists/groups/")] * own.can_edit,
     )
-
-
-def _remark(own: GatewayPanels, sites: set[str], action: str, end: Endpoint) -> str:
-    """Return what is wrong with one end of a rule."""
-    kind, name = end
-    if kind == "network" and all(row.name != name for row in own.status.networks):
-        return f"No effect: this site has no network {name}."
-    if kind == "site" and name not in sites:
-        effect = "applies to all sites" if action == "deny" else "has no effect"
-        return f"There is no site {name}, so this rule {effect}."
-    if kind == "peer" and not own.gateway.ipsec_peers.filter(name=name).exists():
-        return f"No effect: this site has no IPsec peer {name}."
-    if kind == "person" and not User.objects.filter(username__iexact=name).exists():
-        return f"No effect until there is a user {name}."
-    if kind == "list" and empty_lists([name]):
-        return f"No effect: the list {name} has no entries yet."
-    return ""
 
 
 def _inbound(own: GatewayPanels) -> SitePanel:
@@ -162,6 +123,17 @@ def _forwards(own: GatewayPanels) -> SitePanel:
         )
         for row in own.gateway.port_forwards.all()
     ]
+    rows += (
+        status_row(
+            own.link("1:1 NAT", f"addresses/{row.pk}/"),
+            own.status.public_address(row),
+            row.address,
+            row.open_ports,
+            row.host,
+            "any",
+        )
+        for row in own.gateway.public_addresses.exclude(open_ports="")
+    )
     columns = ("Name", "State", "Public address", "Ports", "Target", "Sources", "Details")
     return SitePanel(
         "Port forwards",

@@ -3,6 +3,8 @@
 Each function raises ``InvalidInputError``, which names the field.
 """
 
+from ipaddress import IPv4Address
+
 from apps.wan.formats.gateway_spec import parse_unicast
 from apps.wan.formats.lan_spec import (
     MAX_FORWARDS,
@@ -14,10 +16,12 @@ from apps.wan.formats.lan_spec import (
 )
 from apps.wan.forwards.portal.specs import sources_of
 from apps.wan.internet.portal.models import WanSettings
-from apps.wan.lan.portal.models import LanSettings, PortForward, PublicAddress
+from apps.wan.lan.engine.values import parse_range
+from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanSettings, PortForward, PublicAddress
 from apps.wan.lan.portal.specs import site_prefixes
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.standby.portal.shared_addresses import shared_addresses
+from apps.wan.uplinks.portal.models import uplink_networks
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.groups import PORTS
 from nfvportal.common.inputs.records import address
@@ -39,6 +43,7 @@ def public_address_clean(row: PublicAddress) -> None:
     routers = gateway.interfaces.values_list("router", flat=True)
     if row.address in (*(each.partition("/")[0] for each in held), *routers):
         raise InvalidInputError("address", "is the gateway's own address, or its provider's router")
+    _provider_network_check(row)
     if network := containing(
         row.address, [one for each in gateway.lan_networks.all() for one in each.prefixes]
     ):
@@ -66,6 +71,30 @@ def public_address_clean(row: PublicAddress) -> None:
             raise InvalidInputError("host", f"has the address {twin} on {row.uplink} already")
     elif row.open_ports:
         raise InvalidInputError("open_ports", "needs a host; for ports of several hosts, add port forwards")
+
+
+def _provider_network_check(row: PublicAddress) -> None:
+    """Check an address against the networks that the gateway's uplinks are known to be in."""
+    for name, own in uplink_networks(row.gateway):
+        if IPv4Address(row.address) in own.network:
+            if name != row.uplink:
+                raise InvalidInputError("uplink", f"{row.address} is in the network {own.network} of {name}")
+            if own.network.prefixlen < 31 and IPv4Address(row.address) in (
+                own.ip,
+                own.network[0],
+                own.network[-1],
+            ):
+                limit = f"must not be the gateway's address, or the first or last of {own.network}"
+                raise InvalidInputError("address", limit)
+
+
+def is_dynamic(gateway_name: str, host: str) -> bool:
+    """Whether an address is in a DHCP range of a gateway, and not reserved."""
+    networks = LanNetwork.objects.filter(gateway__name=gateway_name, has_dhcp=True)
+    ranges = (map(IPv4Address, parse_range("", each.dhcp_range, each.address)) for each in networks)
+    return any(first <= IPv4Address(host) <= last for first, last in ranges) and not (
+        DhcpReservation.objects.filter(gateway__name=gateway_name, address=host).exists()
+    )
 
 
 def unused_check(row: PublicAddress, field: str = "") -> None:

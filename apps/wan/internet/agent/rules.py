@@ -233,11 +233,7 @@ def _break_out(providers: Exits, classes: Sequence[QueuedClass], networks: Netwo
         "break_out",
         "",
         *(f"ip daddr {listed(own)} {_DNS} {_use(mark)}" for mark, own in providers.own_resolvers.items()),
-        *(
-            f"ip saddr {each.source} {_use(networks.uplinks[each.uplink])}"
-            for each in networks.chosen
-            if networks.uplinks.get(each.uplink) in marks
-        ),
+        *_chosen(providers, networks),
         *(
             f"{match} {detours.get(each.name, 'goto by_host')}"
             for each in sorted(classes if detours else (), key=lambda each: not each.match)
@@ -245,6 +241,20 @@ def _break_out(providers: Exits, classes: Sequence[QueuedClass], networks: Netwo
         ),
         "goto by_host",
     )
+
+
+def _chosen(providers: Exits, networks: Networks) -> Iterator[str]:
+    """Yield the rules of the hosts that have an uplink of their own. One with 1:1 NAT also uses a metered one."""
+    pinned = [each for each in networks.chosen if each.is_one_to_one]
+    alive = [each for each in pinned if each.uplink in networks.uplinks.keys() - providers.dead]
+    for each in sorted(alive, key=lambda each: networks.uplinks[each.uplink] not in providers.links):
+        yield f"ip saddr {each.source} {_use(networks.uplinks[each.uplink])}"
+    if pinned:
+        hosts = listed(each.source for each in pinned)
+        yield f"ip saddr {hosts} {rejection(4, 'the line of its public address is down')}"
+    for each in networks.chosen:
+        if not each.is_one_to_one and networks.uplinks.get(each.uplink) in providers.marks:
+            yield f"ip saddr {each.source} {_use(networks.uplinks[each.uplink])}"
 
 
 def _class_matches(policy: InternetPolicy, version: int) -> Iterator[tuple[str, str]]:

@@ -7,6 +7,7 @@ from django import forms
 from django.db.models import Count, Model, QuerySet
 
 from apps.wan.formats.lan_spec import HELPERS
+from apps.wan.forwards.portal.checks import is_dynamic
 from apps.wan.lan.portal import api as lan
 from apps.wan.lan.portal.models import LanNetwork, ZonePolicy
 from apps.wan.lan.portal.renumbering import renumbering_warnings
@@ -16,6 +17,7 @@ from apps.wan.shared.portal import form_rows as rows
 from apps.wan.shared.portal.gateway_section import GatewaySection
 from apps.wan.zones.engine.rules import rules_of
 from apps.wan.zones.portal import policy_names
+from apps.wan.zones.portal.remarks import rule_warnings
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data, Edit
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
@@ -152,6 +154,16 @@ class PublicAddresses(_LanSection):
     address_fields, has_local_addresses = ("host",), True
     effects = ENDED
 
+    @classmethod
+    def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
+        """Warn of a host whose address DHCP may give to another."""
+        for each in records:
+            host = each.after.get(
+                {"wan.public_addresses": "host", "wan.port_forwards": "target"}.get(each.section, "")
+            )
+            if host and is_dynamic(each.key[0], host):
+                yield f"DHCP at {each.key[0]} may give {host} to another host. Add a reservation for it."
+
 
 class ZonePolicies(_LanSection):
     """Ordered zone rules, for any number of sites."""
@@ -188,8 +200,8 @@ class ZonePolicies(_LanSection):
 
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterable[str]:
-        """Warn of names that match nothing, or something else than before."""
-        return policy_names.name_warnings(records)
+        """Warn of names that match nothing, or something else than before, and of rules that surprise."""
+        return [*policy_names.name_warnings(records), *rule_warnings(records)]
 
 
 class Settings(_LanSection):

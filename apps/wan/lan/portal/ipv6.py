@@ -1,18 +1,17 @@
 """The IPv6 prefixes that a site has from its providers, and its hosts' addresses in them: their states and panels."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from django.utils.text import capfirst
 
-from apps.wan.formats.lan_ipv6 import is_partly_named, subnet_of
-from apps.wan.internet.engine.policy import LOCAL, PRIVATE
+from apps.wan.formats.lan_ipv6 import global_prefixes, subnet_of
+from apps.wan.internet.engine.policy import LOCAL
 from apps.wan.internet.portal.models import wan_settings_of
 from apps.wan.internet.portal.specs import gateway_access
 from apps.wan.lan.engine.values import host_address
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork
 from apps.wan.lan.portal.selectors import LanStatus, Status
-from apps.wan.shared.engine.addresses import of_version
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, status_row
 from nfvportal.plugins import Cell, SitePanel
@@ -94,13 +93,6 @@ def open_ports_panel(own: GatewayPanels) -> SitePanel | None:
     )
 
 
-def widening_note(networks: Iterable[LanNetwork], sources: Collection[str]) -> str:
-    """Return what a denial of some sources does beyond them; see ``counterparts``."""
-    delegating = (each for each in networks if each.ipv6_subnet is not None)
-    names = [each.name for each in delegating if is_partly_named(each.prefixes[0], sources)]
-    return f"In IPv6, it applies to all hosts of {', '.join(names)}." if names else ""
-
-
 def public_addresses(lan: LanStatus, host: DhcpReservation) -> list[str]:
     """Return the addresses at which the Internet reaches a host's open ports, one for each provider."""
     networks = (each for each in lan.networks if each.has_dhcp and containing(host.address, each.prefixes))
@@ -112,7 +104,7 @@ def public_addresses(lan: LanStatus, host: DhcpReservation) -> list[str]:
 
 
 def _global_prefixes(lan: LanStatus, network: LanNetwork) -> list[str]:
-    found = [each for each in of_version(6, network.prefixes) if not containing(each, PRIVATE)]
+    found = global_prefixes(network.prefixes)
     if any(each.name == network.name and each.status.state == "up" for each in subnet_states(lan)):
         delegated = (each.prefix for each in uplink_states(lan) if each.status.state == "up")
         found += filter(None, (subnet_of(each, network.ipv6_subnet) for each in delegated))

@@ -25,6 +25,7 @@ from apps.wan.lan.portal.specs import counts_usage
 from apps.wan.pairs.portal.mapping import at_work
 from apps.wan.pairs.portal.models import CARRIES_INTERNET
 from apps.wan.routing.portal.models import StaticRoute
+from apps.wan.uplinks.engine.provider_health import DOWN
 from nfvportal.common.wire import ROLLED_BACK
 from nfvportal.plugins import State
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
@@ -132,6 +133,10 @@ class LanStatus:
         )
         if status.state == "up" and row.open_ports and row.address not in self.report.forwards:
             return Status("idle", "inactive", "The host is in no network of this site.")
+        if status.state == "up" and self.gateway.uplinks.filter(
+            interface__name=row.uplink, report__state=DOWN
+        ):
+            return Status("down", "line down", f"The uplink {row.uplink} fails its health checks.")
         return status
 
     def time_server(self) -> Status:

@@ -1,6 +1,7 @@
 """Changes to static routes."""
 
 from collections.abc import Mapping
+from ipaddress import ip_address, ip_network
 from typing import Any, Final
 
 from django.db import transaction
@@ -20,6 +21,7 @@ from apps.wan.routing.portal.site_routes import (
 )
 from apps.wan.shared.engine.addresses import version_of
 from apps.wan.shared.engine.site_prefixes import MIN_LENGTH, containing, is_default_route
+from apps.wan.uplinks.portal.models import uplink_networks
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.notations import with_prefix_length
 from nfvportal.common.inputs.records import prefix
@@ -73,7 +75,10 @@ def route_delete(*, row: StaticRoute, actor: Actor) -> None:
 def _clean(row: StaticRoute) -> None:
     gateway = row.gateway
     gateway_check(gateway)
-    row.prefix = prefix(4, 6)("prefix", with_prefix_length(row.prefix).strip())
+    typed = with_prefix_length(row.prefix).strip()
+    row.prefix = prefix(4, 6)("prefix", typed)
+    if "/" not in typed and typed.endswith((".0", "::")):
+        raise InvalidInputError("prefix", f"needs its length, like {typed}/{24 if '.' in typed else 64}")
     row.via = parse_unicast("via", row.via.strip())
     if is_default_route(row.prefix):
         raise InvalidInputError(
@@ -94,6 +99,10 @@ def _clean(row: StaticRoute) -> None:
     if not containing(row.via, networks) or row.via in (each.partition("/")[0] for each in held):
         listed = ", ".join(networks[:8]) or "it has none"
         raise InvalidInputError("via", f"must be another machine in a network of this site ({listed})")
+    around = ip_network(containing(row.via, networks))
+    if around.num_addresses > 2 and ip_address(row.via) in (around[0], around[-1]):
+        raise InvalidInputError("via", f"must not be the first or last address of {around}")
+    networks += (str(each.network) for _, each in uplink_networks(gateway))
     if own := containing(row.prefix, [*networks, *(one for each in rows for one in each.prefixes)]):
         raise InvalidInputError("prefix", f"is part of the gateway's own network {own}")
     for peer in gateway.ipsec_peers.all():

@@ -64,6 +64,7 @@ def zone_rules() -> RowsField:
         split=_rule_cells,
         join=_rule,
         is_ordered=True,
+        is_numbered=True,
         help_text="The first rule that matches decides. Source and destination may also be an address, a prefix, a "
         "range or host:NAME. No services: all. No schedule: always.",
     )

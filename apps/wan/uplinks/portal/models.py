@@ -1,5 +1,6 @@
 """A gateway's lines to Internet providers, and their outages."""
 
+from ipaddress import IPv4Interface
 from typing import Any, Final
 
 from django.db import models
@@ -74,3 +75,17 @@ class UplinkOutage(models.Model):
 
     def __str__(self) -> str:
         return f"uplink {self.uplink_id} from {self.began_at:%Y-%m-%d %H:%M:%S}"
+
+
+def uplink_networks(gateway: Device) -> list[tuple[str, IPv4Interface]]:
+    """Return each uplink's name with each IPv4 address that a user has entered for it, or the gateway has reported."""
+    rows = gateway.uplinks.values_list(
+        "interface__name", "interface__addresses", "interface__reported_addresses"
+    )
+    return [
+        (name, IPv4Interface(each))
+        for name, *lists in rows
+        for own in lists
+        for each in own
+        if ":" not in each
+    ]

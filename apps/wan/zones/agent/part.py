@@ -4,9 +4,10 @@ import asyncio
 import contextlib
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cache, partial
+from typing import Final
 
 from apps.wan.diagnostics.engine.diagnosis import Result
 from apps.wan.formats.batches import BatchKind
@@ -30,6 +31,9 @@ from nfvportal.agent.role import RoleContext
 from nfvportal.datapath.linux.conntrack import Connection, connections, forget
 from nfvportal.datapath.linux.dns import DNS_PORT
 from nfvportal.datapath.linux.nftables import NftTable, nft
+from nfvportal.datapath.linux.trace_records import Trace
+
+MAX_EXPLAINED: Final = 300
 
 
 class ZonesPart(Part):
@@ -80,6 +84,15 @@ class ZonesPart(Part):
     async def close(self) -> None:
         """Stop looking up host names."""
         await self._names.close()
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the text of the rule that decides on a packet."""
+        rules, reasons = (
+            self.state.settings.lan.rules,
+            {each.reason for each in trace.events if each.table == TABLE},
+        )
+        deciding = (each for at, each in enumerate(rules, 1) if f"zone rule {at}" in reasons)
+        return {"zone_rule": rule.text[:MAX_EXPLAINED]} if (rule := next(deciding, None)) else {}
 
     async def preview(self, lan: LanSpec, internet: InternetPolicy | None) -> EndedConnections:
         """Return the open connections that other LAN settings would end."""

@@ -415,10 +415,14 @@ class _Table:
         public = [
             f"{self._ip} {end.address} != {listed(of_version(self._version, LOCAL_RANGES))}"
         ] * is_widened
-        is_denied = is_source and rule.action == "deny"
-        own = self._counterparts(endpoint, is_denied_source=is_denied) if self._version == 6 else ()
-        delegated = [f"ip6 {end.address} {listed(own)}"] if own else []
-        return [*self._matches(endpoint, end), *public, *delegated]
+        is_denial = rule.action == "deny"
+        own = (
+            self._counterparts(endpoint, is_denial=is_denial, is_source=is_source)
+            if self._version == 6
+            else ()
+        )
+        implied = [f"ip6 {end.address} {listed(own)}"] if own else []
+        return [*self._matches(endpoint, end), *public, *implied]
 
     def _services(self, services: Collection[Service], server: _End) -> list[str]:
         found = [

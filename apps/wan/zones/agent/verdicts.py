@@ -145,8 +145,10 @@ class Policy:
             ):
                 return False
             is_gone = endpoint.kind == "site" and endpoint.value not in (self._lan.sites or ())
-            is_denied = end is opened.client and rule.action == "deny"
-            if containing(end.address, self._counterparts(endpoint, is_denied_source=is_denied)):
+            implied = self._counterparts(
+                endpoint, is_denial=rule.action == "deny", is_source=end is opened.client
+            )
+            if containing(end.address, implied):
                 continue
             if not self._is(Endpoint("sites") if is_gone and rule.action == "deny" else endpoint, end):
                 return False

@@ -182,6 +182,9 @@ def _endpoint(field: str, text: str) -> Endpoint:
         return Endpoint("host", parse_host_name(field, text.removeprefix("host:")))
     if addresses := parse_range(text):
         return Endpoint("range", addresses)
+    if _NAMED.fullmatch(f"network:{text}") and text.isidentifier():
+        limit = f"needs its kind, like network:{text} or addresses:{text}; or write {', '.join(_WORDS)}"
+        raise InvalidInputError(field, f"{quoted(text)} {limit}")
     choices = (
         f"{', '.join(_WORDS)}, zone:NAME, network:NAME, peer:NAME, site:NAME, list:NAME, "
         "person:NAME, group:NAME, addresses:NAME, host:NAME, "

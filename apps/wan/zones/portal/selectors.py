@@ -29,12 +29,14 @@ def of_host(addresses: Sequence[str]) -> Q:
     return Q(source__in=addresses) | Q(destination__in=addresses)
 
 
-def rule_hits(status: LanStatus) -> list[dict[str, Any]]:
+def rule_hits(status: LanStatus, *, finds_hidden: bool = True) -> list[dict[str, Any]]:
     """Return the hits of a gateway's rules in their order, and then those of the zones' presets."""
     policy = status.settings.zone_policy
     rules = rules_of(policy.rules if policy else ())
     numbered = [(at, rule.text) for at, rule in enumerate(rules, 1)]
-    hidden: dict[int | None, int] = {at + 1: by + 1 for at, by in _shadows(rules, status).items()}
+    hidden: dict[int | None, int] = {
+        at + 1: by + 1 for at, by in hidden_rules(rules if finds_hidden else (), status).items()
+    }
     hits, rows = dict(status.report.rule_hits), []
     # Most sites never meet those of the resolver, or of an IPsec peer.
     unused = {name for name in ("peer", "names", "resolver") if rule_key(PRESET_DENIALS[name]) not in hits}
@@ -48,7 +50,8 @@ def rule_hits(status: LanStatus) -> list[dict[str, Any]]:
     return rows
 
 
-def _shadows(rules: Sequence[ZoneRule], status: LanStatus) -> dict[int, int]:
+def hidden_rules(rules: Sequence[ZoneRule], status: LanStatus) -> dict[int, int]:
+    """Return the index of each rule that never matches -> that of the rule which takes its traffic."""
     if len(rules) < 2:
         return {}
     gateway = status.gateway

@@ -147,9 +147,9 @@ class RowsWidget(forms.Widget):
 
     use_fieldset = True
 
-    def __init__(self, inputs: Sequence[Input], *, is_ordered: bool) -> None:
+    def __init__(self, inputs: Sequence[Input], *, is_ordered: bool, is_numbered: bool = False) -> None:
         super().__init__()
-        self.inputs, self.is_ordered = inputs, is_ordered
+        self.inputs, self.is_ordered, self.is_numbered = inputs, is_ordered, is_numbered
 
     def value_from_datadict(self, data: Any, files: Any, name: str) -> list[Any] | None:
         """Return the rows that are not empty. A script may send whole items as lines of text."""
@@ -182,9 +182,11 @@ class RowsField(forms.Field):
         split: Callable[[Any], Cells] | None = None,
         join: Callable[[Cells], Any] = "=".join,
         is_ordered: bool = False,
+        is_numbered: bool = False,
         **options: Any,
     ) -> None:
-        super().__init__(required=False, widget=RowsWidget(inputs, is_ordered=is_ordered), **options)
+        widget = RowsWidget(inputs, is_ordered=is_ordered, is_numbered=is_numbered)
+        super().__init__(required=False, widget=widget, **options)
         self._split, self._join = split or (lambda item: str(item).split("=", len(inputs) - 1)), join
 
     def prepare_value(self, value: Any) -> list[tuple[str, ...]]:

@@ -228,7 +228,14 @@ def test_hosts_and_networks_leave_by_their_address_or_uplink_while_its_line_work
 
         wait_until(lambda: steady_seen_as() == SECOND, "a flow has the address")
         with cut("net", "fiber"):
-            wait_until(lambda: (public_address(), steady_seen_as()) == (LTE, LTE), "the host fails over")
+            wan.wait_providers(fiber="down", lte="up")
+            assert {(public_address(), steady_seen_as()) for _ in range(6)} == {("", "")}, (
+                "it takes no other address"
+            )
+            exits.insert(1, {"source": f"{HOST}/32", "uplink": "eth2", "address": "192.168.2.10"})
+            public = [{"uplink": each["uplink"], "address": each["address"]} for each in exits[:2]]
+            wan.configure(lan=lan(public_addresses=public, exits=exits))
+            wait_until(lambda: {public_address(), steady_seen_as()} == {"192.168.2.10"}, "but its second one")
     wait_until(lambda: public_address() == SECOND, "the host is back")
 
 

@@ -197,10 +197,11 @@ def lan_fill(actor):
         "lease_minutes": 60,
         "dhcp_options": ["ntp-server=10.2.0.5"],
     }
-    addresses = {"address": "10.7.20.1/24", "address6": "fd00:7:20::1/64"}
+    addresses = {"address": "10.7.20.1/24", "address6": "fd00:7:20::1/64", "ipv6_subnet": 2}
     add(lan.LanNetwork, name="checkout", interface="lan1", address="10.7.30.1/24", has_dhcp=False)
     add(lan.LanNetwork, name="guests", interface="lan0", vlan=20, zone="internet_only", **addresses, **dhcp)
-    add(lan.DhcpReservation, mac="02:00:00:00:20:07", address="10.7.20.7", name="kiosk")
+    ipv6 = {"ipv6_suffix": "::7", "ipv6_open_ports": "tcp:443"}
+    add(lan.DhcpReservation, mac="02:00:00:00:20:07", address="10.7.20.7", name="kiosk", **ipv6)
     ports = {"protocol": "both", "ports": "8443", "target_port": 443, "sources": ["192.0.2.0/24"]}
     add(lan.PortForward, name="kiosk", via="headquarters", target="10.7.20.7", **ports)
     rules = {"name": "shops", "rules": ["deny network:checkout to internet tcp:23 # no Telnet"]}

@@ -97,8 +97,15 @@ def test_only_a_global_address_has_open_ports():
     ],
 )
 def test_what_ipv4_addresses_stand_for(endpoint, usual, denied):
-    assert counterparts(site(), Endpoint(*endpoint), is_denied_source=False) == usual
-    assert counterparts(site(), Endpoint(*endpoint), is_denied_source=True) == denied
+    assert counterparts(site(), Endpoint(*endpoint), is_denial=False, is_source=True) == usual
+    assert counterparts(site(), Endpoint(*endpoint), is_denial=True, is_source=True) == denied
+
+
+def test_a_fixed_global_prefix_follows_only_denials():
+    network = {"name": "lan", "interface": "lan0", "address": "10.1.1.1/24", "address6": "2001:db8:1::1/64"}
+    lan, whole = record(LanSpec)("lan", {"networks": [network]}), Endpoint("prefix", "10.1.1.0/24")
+    assert counterparts(lan, whole, is_denial=True, is_source=True) == ["2001:db8:1::/64"]
+    assert counterparts(lan, whole, is_denial=False, is_source=True) == []
 
 
 def test_a_preview_knows_that_a_denial_by_ipv4_address_ends_ipv6_connections():

@@ -11,6 +11,7 @@ from apps.wan.diagnostics.engine.diagnosis import Result
 from apps.wan.formats.batches import BatchKind
 from apps.wan.formats.lan_spec import NO_LAN
 from apps.wan.formats.pair_spec import PairSpec
+from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.agent.networks.dhcp import DhcpServer
 from apps.wan.lan.agent.networks.interfaces import LOOPBACK, LanInterfaces
 from apps.wan.lan.agent.networks.leases import parse_leases
@@ -26,6 +27,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.datapath.linux.netlink import Route, Rule
 from nfvportal.datapath.linux.numbers import LAN_PROTOCOL, LAN_RULE, LAN_TABLE
 from nfvportal.datapath.linux.policy_routes import PolicyRoutes
+from nfvportal.datapath.linux.trace_records import Trace
 
 # Samples are lost while the portal is down, so unchanged leases are sent again.
 LEASES_AGAIN_S: Final = 60.0
@@ -70,6 +72,17 @@ class NetworksPart(Part):
     def report(self) -> Mapping[str, object]:
         """Return the state of each network."""
         return {"networks": [{"name": name, **each} for name, each in self._report.items()]}
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the network within which a packet is delivered without the gateway."""
+        lan, packet = self.state.settings.lan, trace.packet
+        if trace.is_to_device or packet.interface == REMOTE_INTERFACE:
+            return {}
+        for each in (each for each in lan.networks if each.device == packet.interface):
+            is_neighbour = containing(packet.source, (*each.prefixes, *lan.routed_by(each)))
+            if is_neighbour and containing(packet.destination, each.prefixes):
+                return {"same_network": each.name}
+        return {}
 
     async def withdraw(self) -> None:
         """Remove the addresses and VLANs."""
