@@ -4,23 +4,12 @@ import gc
 import os
 import re
 import sys
-from collections.abc import Mapping
 from pathlib import Path
 from pkgutil import resolve_name
 
 from nfvportal import __version__
 from nfvportal.common.layout import IS_CHECKOUT
 from nfvportal.datapath.linux.cpu import NUMPY_FOR_OLD_CPUS, lacks_x86_64_v2
-from nfvportal.plugins.discovery import AppError
-from nfvportal.plugins.registry import registry
-
-DJANGO_COMMANDS = {
-    "changepassword": "Set a user's password.",
-    "createsuperuser": "Create an administrator.",
-    "showmigrations": "List the database migrations and whether they are applied.",
-    "shell": "Open a Python shell with the portal's models.",
-    "version": "Print the version.",
-}
 
 
 def main() -> None:
@@ -32,16 +21,31 @@ def main() -> None:
         return
     if problem := _numpy_problem():
         sys.exit(problem)
-    try:
-        standalone = registry().commands.get(name)
-    except AppError as error:
-        sys.exit(str(error))
-    if standalone:  # loading Django would take longer than such a command does
-        gc.disable()  # what is imported stays: there is nothing to collect
-        run = resolve_name(standalone)
+    gc.disable()  # what is imported stays: there is nothing to collect, now or at the exit
+    from nfvportal.environment.commands import built_in_commands, has_built_in_apps_only, help_text
+
+    wants_help, commands = sys.argv[1:] in ([], ["help"], ["--help"], ["-h"]), built_in_commands()
+    if wants_help and has_built_in_apps_only():
+        print(help_text({name: each.summary for name, each in commands.items()}))
+        return
+    target = commands[name].function if name in commands else ""
+    if target := target or _plugin_command(name):  # loading Django would take longer than such a command does
+        run = resolve_name(target)
+        gc.freeze()
         gc.enable()
         sys.exit(run(sys.argv[2:]))
-    _run_django(name)
+    _run_django(name, wants_help=wants_help)
+
+
+def _plugin_command(name: str) -> str:
+    """Return the function that an app's manifest declares for a command; empty if none does."""
+    from nfvportal.plugins.discovery import AppError
+    from nfvportal.plugins.registry import registry
+
+    try:
+        return registry().commands.get(name, "")
+    except AppError as error:
+        sys.exit(str(error))
 
 
 def _numpy_problem() -> str:
@@ -63,50 +67,45 @@ def _numpy_problem() -> str:
     )
 
 
-def _run_django(name: str) -> None:
+def _run_django(name: str, *, wants_help: bool) -> None:
     import django
     from django.core.exceptions import ImproperlyConfigured
     from django.core.management import execute_from_command_line, get_commands
 
+    from nfvportal.environment.commands import help_text
+    from nfvportal.plugins.registry import registry
+
     try:
         if name == "up":  # needs only the settings; the processes that it starts load the rest
+            gc.enable()
             resolve_name("nfvportal.server.management.commands.up:Command")().run_from_argv(sys.argv)
             return
-        gc.disable()  # what is imported stays: there is nothing to collect, now or at the exit
-        try:
-            django.setup()
-        finally:
-            gc.freeze()
-            gc.enable()
+        django.setup()
     except ImproperlyConfigured as error:
         sys.exit(str(error))
+    gc.freeze()
+    gc.enable()
     disabled = {app.django_app: app.name for app in registry().dormant}
     commands = get_commands()  # cached: Django reads this dictionary again
     if commands.get(name) in disabled:
         sys.exit(f"{name} is a command of the app {disabled[commands[name]]}, which NFV_APPS does not list.")
     for hidden in [command for command, app in commands.items() if app in disabled]:
         del commands[hidden]
-    if sys.argv[1:] in ([], ["help"], ["--help"], ["-h"]):
-        print(_help({name: app for name, app in commands.items() if name != "makemigrations"}))
+    if wants_help:
+        print(help_text(loaded_summaries()))
         return
     execute_from_command_line(sys.argv)
 
 
-def _help(commands: Mapping[str, str]) -> str:
-    """Return the commands of the core and the enabled apps, then those of Django that an administrator needs."""
-    from django.core.management import load_command_class
+def loaded_summaries() -> dict[str, str]:
+    """Return the first sentence of the help of each command of the core and the enabled apps. It imports them all."""
+    from django.core.management import get_commands, load_command_class
+
+    from nfvportal.plugins.registry import registry
 
     apps = {app.django_app for app in registry().apps.values()}
     texts = {name: resolve_name(target).__doc__ or "" for name, target in registry().commands.items()}
-    for name, app in commands.items():
-        if app in apps or app.startswith("nfvportal."):
+    for name, app in get_commands().items():
+        if (app in apps or app.startswith("nfvportal.")) and name != "makemigrations":
             texts[name] = load_command_class(app, name).help
-    summaries = {name: re.split(r"(?<=\.)\s", text.strip())[0] for name, text in sorted(texts.items())}
-    lines = ["usage: nfvportal COMMAND [OPTIONS]"]
-    for title, rows in (("Commands", summaries), ("Administration", DJANGO_COMMANDS)):
-        lines += ["", f"{title}:", *(f"  {name:<16} {text}" for name, text in rows.items())]
-    lines += [
-        "",
-        "`nfvportal help COMMAND` shows a command's options; `nfvportal help --commands` lists all commands.",
-    ]
-    return "\n".join(lines)
+    return {name: re.split(r"(?<=\.)\s", text.strip())[0] for name, text in texts.items()}

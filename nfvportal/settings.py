@@ -9,12 +9,12 @@ from urllib.parse import parse_qs, unquote, urlsplit
 from django.core.exceptions import ImproperlyConfigured
 
 from nfvportal import __version__
-from nfvportal.common.layout import IMPORT_ROOT, IS_CHECKOUT, RESOURCE_DIR
+from nfvportal.common.layout import DEFAULT_APPS, IMPORT_ROOT, IS_CHECKOUT, RESOURCE_DIR
 from nfvportal.environment import configuration
 from nfvportal.environment.configuration import flag, number, setting
 from nfvportal.environment.valkey_url import valkey_url_verified
 from nfvportal.plugins import Setting
-from nfvportal.plugins.discovery import DEFAULT_APPS, installed_settings
+from nfvportal.plugins.discovery import installed_settings
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.runtime.servers.storage.options import storage_entry
 

@@ -482,10 +482,6 @@ MANIFEST = AppManifest(
     seeds=["apps.chains.seeds:catalogue_seed"],
     demo_seeds=["apps.chains.seeds:seed_demo"],
     demo=Demo("apps.chains.seeds:demo_setup", traffic_roles=["chains.traffic"]),
-    commands={
-        "nf": "apps.chains.management.nf_command:main",
-        "reassemble": "apps.chains.formats.reassemble_command:main",
-    },
     checks=["apps.chains.checks:steps"],
     benchmarks={
         "chains": Benchmark(

@@ -252,7 +252,6 @@ MANIFEST = AppManifest(
             "", "devices, separated by commas, that may have other sites' connections blocked"
         ),
     },
-    commands={"associate": "apps.mptcp.formats.command_line:main"},
     checks=["apps.mptcp.checks:steps"],
     benchmarks={
         "mptcp": Benchmark(

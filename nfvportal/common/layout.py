@@ -15,6 +15,8 @@ RESOURCE_DIR: Final = IMPORT_ROOT if IS_CHECKOUT else PACKAGE_DIR
 COMMAND: Final = ".venv/bin/nfvportal" if IS_CHECKOUT else "nfvportal"
 # The data directory of a server that `nfvportal install` has set up.
 SERVER_STATE_DIR: Final = IMPORT_ROOT / "var" if IS_CHECKOUT else Path("/var/lib/nfvportal")
+# The apps that come with the product, in the order of the navigation. The default of NFV_APPS.
+DEFAULT_APPS: Final = ("wan", "chains", "mptcp", "cluster", "slices")
 
 
 def default_state_dir(env: Mapping[str, str]) -> Path:

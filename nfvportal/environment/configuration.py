@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.text import read_bytes
 from nfvportal.common.inputs.values import parse_flag, parse_number, parse_whole
+from nfvportal.common.layout import DEFAULT_APPS
 from nfvportal.environment.paths import Paths
 from nfvportal.environment.setting_checks import CHECKS, Check
 
@@ -135,6 +136,12 @@ def setting(name: str, default: str = "", check: Check | None = None) -> str:
 
     # [] and false may be meant as "none", so an app's check sees them, as empty text.
     return (_parsed(name, parse, empty=(None, "")) if check else _parsed(name, parse)) or default
+
+
+def listed_apps() -> tuple[str, ...]:
+    """Return the apps that the setting ``NFV_APPS`` enables."""
+    listed = setting("NFV_APPS").replace(",", " ").lower().split()
+    return tuple(dict.fromkeys(listed)) or DEFAULT_APPS
 
 
 def flag(name: str, default: bool) -> bool:

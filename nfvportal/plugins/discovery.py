@@ -8,12 +8,10 @@ from contextlib import suppress
 from functools import cache
 from typing import Final
 
-from nfvportal.common.layout import IMPORT_ROOT, IS_CHECKOUT
+from nfvportal.common.layout import DEFAULT_APPS, IMPORT_ROOT, IS_CHECKOUT
 from nfvportal.plugins.manifest import AppManifest
 
 GROUP: Final = "nfvportal.apps"
-# The apps that come with the product, in the order of the navigation. The default of NFV_APPS.
-DEFAULT_APPS: Final = ("wan", "chains", "mptcp", "cluster", "slices")
 # In an agent's archive, which has no package metadata, this file of our package holds the entry points.
 BUNDLED: Final = "bundled.json"
 _NAME: Final = re.compile(r"[a-z][a-z0-9_]{0,29}")
@@ -28,10 +26,9 @@ def enabled_names() -> tuple[str, ...]:
     """Return the apps that the setting ``NFV_APPS`` lists; on a device, those in the agent's archive."""
     if bundled := _bundled():
         return tuple(bundled)
-    from nfvportal.environment.configuration import setting  # not part of an agent's archive
+    from nfvportal.environment.configuration import listed_apps  # not part of an agent's archive
 
-    listed = setting("NFV_APPS").replace(",", " ").lower().split()
-    return tuple(dict.fromkeys(listed)) or DEFAULT_APPS
+    return listed_apps()
 
 
 def device_names() -> tuple[str, ...]:

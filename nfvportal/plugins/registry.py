@@ -4,9 +4,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from typing import Final, TypeVar
 
+from nfvportal.common.layout import DEFAULT_APPS
 from nfvportal.datapath.linux.capabilities import CAPABILITIES
 from nfvportal.manifest import MANIFEST
-from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, enabled_names, manifest_of
+from nfvportal.plugins.discovery import AppError, enabled_names, manifest_of
 from nfvportal.plugins.kernel_numbers import allocate_all
 from nfvportal.plugins.manifest import AppManifest
 from nfvportal.plugins.queues import QUEUES

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from nfvportal.common.layout import IMPORT_ROOT
-from nfvportal.plugins.discovery import DEFAULT_APPS, manifest_of
+from nfvportal.common.layout import DEFAULT_APPS, IMPORT_ROOT
+from nfvportal.plugins.discovery import manifest_of
 from nfvportal.server.portal import PortalOptions
 from tests.bed.portal import whole_portal
 from tests.support.examples import repetitions

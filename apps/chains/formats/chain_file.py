@@ -6,6 +6,7 @@ file can be planned and verified without a portal. See ``docs/reference/file-for
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final
 
 from apps.chains.engine.chain import CostConstants, ServiceTime
@@ -182,3 +183,8 @@ def constants_parse(data: object) -> CostConstants:
     return CostConstants(
         **{name: number_of(f"constants.{name}", value, 0, 1e7) for name, value in fields.items()}
     )
+
+
+def file_error(path: Path, error: ChainFileError) -> InvalidInputError:
+    """Return an error in a file as ``FILE:LINE: FIELD: LIMIT``."""
+    return InvalidInputError(f"{path}:{error.line}: {error.field or 'file'}", error.limit)

@@ -5,12 +5,10 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError, CommandParser
-
 from apps.chains.engine.chain import Server
 from apps.chains.engine.placement.answer import Before
 from apps.chains.engine.placement.planner import Effort, place
-from apps.chains.formats.chain_file import ChainFileError
+from apps.chains.formats.chain_file import ChainFileError, file_error
 from apps.chains.formats.definition import servers_parse
 from apps.chains.formats.placement_file import (
     FILE_MAX_CHARS,
@@ -29,35 +27,8 @@ from nfvportal.common.inputs.text import read_bytes
 from nfvportal.common.inputs.values import parse_number
 
 
-def place_arguments(parser: CommandParser) -> None:
-    """Declare the arguments of ``place``."""
-    parser.add_argument(
-        "files", type=Path, nargs="+", metavar="FILE.yml", help="files with one chain or a list of chains"
-    )
-    parser.add_argument(
-        "--servers",
-        default=None,
-        metavar="NAME:CORES[:LINK_BPS],...",
-        help="use these servers instead of those in the files",
-    )
-    parser.add_argument(
-        "--previous",
-        type=Path,
-        default=None,
-        metavar="FILE.json",
-        help="an earlier --json result; as few flow buckets as possible are moved",
-    )
-    parser.add_argument(
-        "--exact-s",
-        type=float,
-        default=5.0,
-        help="time limit of the exact solver, in seconds per term (default 5; 0 disables it)",
-    )
-    parser.add_argument("--json", action="store_true", help="print one JSON object")
-
-
-def place_handle(command: BaseCommand, options: Mapping[str, Any]) -> None:
-    """Print the placement; exit code 1 if a chain is rejected, nothing can be placed, or an input is invalid."""
+def place_files(options: Mapping[str, Any]) -> int:
+    """Print the placement; return 1 if a chain is rejected, or nothing can be placed. Raises ``InvalidInputError``."""
     files = [_read(path) for path in options["files"]]
     try:
         servers = _servers(options["servers"]) if options["servers"] is not None else None
@@ -67,27 +38,14 @@ def place_handle(command: BaseCommand, options: Mapping[str, Any]) -> None:
         answer = place(task, before=before, effort=Effort(exact_s=exact_s))
     except PlacementFileError as problem:
         raise file_error(problem.path, problem.error) from problem
-    except InvalidInputError as error:
-        raise CommandError(str(error)) from error
     content = placement_to_json(answer, task)
-    command.stdout.write(
-        json.dumps(content, allow_nan=False) if options["json"] else "\n".join(placement_lines(content))
-    )
-    if content["kind"] == "infeasible" or content["rejected"]:
-        raise SystemExit(1)
-
-
-def file_bytes(path: Path, max_bytes: int) -> bytes:
-    """Return a file's content; an unreadable or too large file ends the command."""
-    try:
-        return read_bytes(path, max_bytes)
-    except InvalidInputError as error:
-        raise CommandError(str(error)) from error
+    print(json.dumps(content, allow_nan=False) if options["json"] else "\n".join(placement_lines(content)))
+    return int(content["kind"] == "infeasible" or bool(content["rejected"]))
 
 
 def _read(path: Path) -> PlacementFile:
     try:
-        return placement_file_read(path, file_bytes(path, FILE_MAX_CHARS))
+        return placement_file_read(path, read_bytes(path, FILE_MAX_CHARS))
     except ChainFileError as error:
         raise file_error(path, error) from error
 
@@ -109,8 +67,3 @@ def _previous(path: Path) -> Before:
     except InvalidInputError as error:
         raise InvalidInputError("--previous", f"cannot be read as JSON: {error}") from error
     return before_parse("--previous", data)
-
-
-def file_error(path: Path, error: ChainFileError) -> CommandError:
-    """Return an error in a file as ``FILE:LINE: FIELD: LIMIT``."""
-    return CommandError(f"{path}:{error.line}: {error.field or 'file'}: {error.limit}")

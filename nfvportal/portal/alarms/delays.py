@@ -8,8 +8,8 @@ from typing import Final
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import quoted, split_list
+from nfvportal.common.layout import DEFAULT_APPS
 from nfvportal.plugins import AlarmKind
-from nfvportal.plugins.discovery import DEFAULT_APPS
 from nfvportal.plugins.registry import registry
 
 MAX_DELAY_S: Final = 3600

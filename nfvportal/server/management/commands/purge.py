@@ -5,7 +5,7 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import OperationalError
 
-from nfvportal.plugins.discovery import DEFAULT_APPS
+from nfvportal.common.layout import DEFAULT_APPS
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.config.section import SystemActor
 from nfvportal.portal.config.terminal import command_actor

@@ -13,8 +13,7 @@ from apps.chains.models import Chain
 from apps.chains.seeds import catalogue_seed
 from apps.cluster.services.protections import requested_protections_apply
 from nfvportal.common.inputs.documents import read_document
-from nfvportal.common.layout import IMPORT_ROOT
-from nfvportal.plugins.discovery import DEFAULT_APPS
+from nfvportal.common.layout import DEFAULT_APPS, IMPORT_ROOT
 from nfvportal.portal.config.engine import sections_for
 from nfvportal.portal.config.outcome import ConfigError
 from nfvportal.portal.config.render import document_yaml, outcome_text

@@ -8,9 +8,10 @@ import pytest
 from django.utils import timezone
 
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.layout import DEFAULT_APPS
 from nfvportal.manifest import MANIFEST
 from nfvportal.plugins import AlarmKind, AppManifest, Periodic, Topic, discovery
-from nfvportal.plugins.discovery import DEFAULT_APPS, AppError, manifest_of
+from nfvportal.plugins.discovery import AppError, manifest_of
 from nfvportal.plugins.registry import Registry, registry
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import alarms_clear_where, alarms_retain
