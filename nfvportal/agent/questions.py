@@ -5,7 +5,7 @@ import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any, Final
 
 from nfvportal.common import wire
@@ -67,12 +67,20 @@ class Questions:
                 "question", f"must be {wire.EXPLAIN_PACKET}, {wire.PREVIEW_CHANGE} or {wire.RUN_TOOL}"
             )
         packet = record(Packet)("packet", data)
-        trace, *replies = await asyncio.to_thread(lambda: list(trace_exchange(packet)))
+        trace, *replies = await _traces(packet)
+        facts = (each for each in self._facts_of(trace).values() if isinstance(each, Mapping))
+        known = [each["arrival_interface"] for each in facts if "arrival_interface" in each]
+        if known and not packet.interface:
+            trace, *replies = await _traces(replace(packet, interface=str(known[0])))
         return {
             "trace": asdict(trace),
             "facts": self._facts_of(trace),
             "reply": next(map(asdict, replies), None),
         }
+
+
+async def _traces(packet: Packet) -> list[Trace]:
+    return await asyncio.to_thread(lambda: list(trace_exchange(packet)))
 
 
 def _answer(frame: Frame, data: Mapping[str, Any] | None = None, error: str | None = None) -> Frame:

@@ -104,7 +104,10 @@ class ExplainingRole(Role, Protocol):
     """A role that takes part in "Explain a packet"."""
 
     def explain(self, trace: Trace) -> Mapping[str, object]:
-        """Return JSON facts about a packet's path, for the app's functions in the portal. It must not block."""
+        """Return JSON facts about a packet's path, for the app's functions in the portal. It must not block.
+
+        The fact ``arrival_interface`` corrects the interface that was inferred for the packet.
+        """
 
 
 async def end_task(task: "asyncio.Task[None] | None") -> None:

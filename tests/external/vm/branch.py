@@ -46,6 +46,7 @@ PREINSTALLED: Final = (
     "keepalived",
     "conntrackd",
     "dnsmasq-base",
+    "dhcpcd-base",
     "unbound",
     "python3-venv",
 )

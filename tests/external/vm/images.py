@@ -33,7 +33,8 @@ OFFERED: Final = (
     "wireguard-tools", "wireguard-go", "bird2", "keepalived", "openssl", "dnsmasq-base", "unbound",
     "iputils-ping", "nftables", "ddclient", "libio-socket-ssl-perl", "bind9-dnsutils",
     "python3-venv", "python3-numpy", "etcd-server", "network-manager", "git", "postgresql", "redis-server", "nginx",
-    "tcpdump", "ethtool", "iperf3", "conntrackd", "charon-systemd", "libstrongswan-standard-plugins",
+    "tcpdump", "ethtool", "iperf3", "conntrackd", "dhcpcd-base",
+    "charon-systemd", "libstrongswan-standard-plugins",
 )  # fmt: skip
 CARDS: Final = ("lan0", "wan1", "wan2")
 

@@ -49,8 +49,14 @@ def test_delegation_failover_an_open_port_and_a_new_prefix(operator):
         )
         wait_until(lambda: connects("paris-isp2", HOST, "2001:db8:b:2::25", 25), "the port is open")
         assert "2001:db8:a:2::25, 2001:db8:b:2::25" in tab(operator, "security")
-        inbound = {"source": SERVER, "destination": "2001:db8:b:2::25", "interface": "wan2"}
+        inbound = {"source": SERVER, "destination": "2001:db8:b:2::25"}
         assert explained(operator, **inbound, destination_port=25)["verdict"] == "forwarded"
+        assert (
+            explained(operator, **inbound | {"destination": "2001:db8:a:2::25"}, destination_port=25)[
+                "verdict"
+            ]
+            == "forwarded"
+        )
         assert explained(operator, **inbound, destination_port=22)["verdict"] == "dropped"
 
         reservation = operator.row("wan/dhcp-reservations", {"mac": mac})

@@ -8,6 +8,7 @@ from nfvportal.portal.inventory.models import Device, Interface
 from tests.support.chains import deployed, runnable, servers_report
 from tests.support.configuration import apply
 from tests.support.devices import desired_spec
+from tests.support.form_pages import FormPage
 from tests.unit.wan.shop_lan import (
     GUESTS,
     MAC,
@@ -87,6 +88,8 @@ def test_the_states_say_only_what_the_gateway_has_reported(delegating):
     delegate("2001:db8:a::")
     assert states(delegating) == [("lan", "up"), ("wan1", "up"), ("wan2", "idle")]
     assert "2001:db8:a::25" in page_of(delegating, tabs=["security"])
+    device().uplinks.filter(interface__name="wan1").update(report={"state": "down"})
+    assert "2001:db8:a::25" not in page_of(delegating, tabs=["security"])
     apply({"wan.site_pairs": [{"name": "shop", "internet_access": "off"}]})
     assert states(delegating)[0] == ("lan", "idle")
 
@@ -101,6 +104,15 @@ def test_the_page_says_that_a_denial_of_some_hosts_takes_the_whole_network(deleg
     post(delegating, "zone-policies", 201, name="tills", rules=["deny 10.11.1.20-10.11.1.29 to internet"])
     apply({"wan.lan_settings": [{"gateway": "shop-gw", "zone_policy": "tills"}]})
     assert "In IPv6, it applies to all hosts of lan." in page_of(delegating, tabs=["security"])
+
+
+def test_the_preview_warns_of_a_rule_that_names_a_delegated_address(delegating):
+    delegate("2001:db8:a::")
+    form = FormPage(delegating, "/wan/gateways/shop-gw/policies/add/")
+    assert (
+        "stops matching when the provider changes" in form.send(rules="deny internet to 2001:db8:a::25").text
+    )
+    assert "stops matching" not in form.send(rules="deny 2001:db8:77::/48 to network:lan").text
 
 
 def test_chains_get_a_prefix_together_with_the_network(delegating):

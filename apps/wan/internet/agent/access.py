@@ -15,7 +15,7 @@ from apps.wan.formats.lan_spec import PROVIDERS
 from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
 from apps.wan.formats.uplink_spec import UplinkSpec
-from apps.wan.internet.agent.ipv6_rules import subnets_of
+from apps.wan.internet.agent.ipv6_rules import delegated_of
 from apps.wan.internet.agent.providers import ProviderPath, Providers
 from apps.wan.internet.agent.rules import (
     FROM_TUNNEL_MARKS,
@@ -125,10 +125,10 @@ class InternetAccess:
             self._late_until_s = time.monotonic() + LATE_PACKETS_S
         networks = networks and replace(
             networks,
-            internal=networks.internal.union(
-                peer_prefixes(settings.ipsec_peers), (each.prefix for each in state.delegations.values())
-            ),
-            subnets=list(subnets_of(settings.lan, state.delegations)) if state.delegations else (),
+            internal=networks.internal.union(peer_prefixes(settings.ipsec_peers)),
+            delegated=delegated_of(settings.lan, state.delegations)
+            if policy and policy.mode == LOCAL
+            else None,
             has_ipsec=bool(settings.ipsec_peers),
             shared=state.shared_uplinks,
             chosen=settings.lan.exits,

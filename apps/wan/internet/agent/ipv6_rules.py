@@ -11,7 +11,7 @@ from apps.wan.formats.lan_ipv6 import Opening, openings, subnet_of
 from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.lan.engine.values import host_address
 from apps.wan.shared.agent.marks import PROVIDER_MARKS, UNTRANSLATED_MARK
-from apps.wan.shared.agent.nft import rejection, service_match
+from apps.wan.shared.agent.nft import prefix_set, rejection, service_match
 from apps.wan.shared.agent.part import Delegation
 from apps.wan.shared.engine.site_prefixes import containing
 from nfvportal.datapath.linux.nftables import chain, listed, quoted
@@ -40,8 +40,20 @@ class Subnet(NamedTuple):
     openings: Sequence[Opening]
 
 
-def subnets_of(lan: LanSpec, delegations: Mapping[str, Delegation]) -> Iterator[Subnet]:
-    """Yield those of a site."""
+class Delegated(NamedTuple):
+    """The whole prefixes that a site has from its providers, and its networks that take one."""
+
+    prefixes: Sequence[str]
+    subnets: Sequence[Subnet]
+
+
+def delegated_of(lan: LanSpec, delegations: Mapping[str, Delegation]) -> Delegated | None:
+    """Return ``None`` if no network takes a prefix."""
+    subnets = list(_subnets(lan, delegations))
+    return Delegated([each.prefix for each in delegations.values()], subnets) if subnets else None
+
+
+def _subnets(lan: LanSpec, delegations: Mapping[str, Delegation]) -> Iterator[Subnet]:
     chosen, opened = {each.source: each.uplink for each in lan.exits}, openings(lan)
     for network in (each for each in lan.networks if each.ipv6_subnet is not None):
         prefix = network.delegated_prefix
@@ -60,7 +72,7 @@ def refusals(reason: str) -> tuple[str, str]:
 
 
 def delegation_chains(
-    subnets: Sequence[Subnet], marks: Mapping[str, int], usable: Sequence[str], working: Sequence[str]
+    delegated: Delegated, marks: Mapping[str, int], usable: Sequence[str], working: Sequence[str]
 ) -> Iterator[str]:
     """Yield the chains for the IPv6 table.
 
@@ -69,8 +81,8 @@ def delegation_chains(
         usable: the uplinks on which open connections stay.
         working: those of them that take new ones, the best first.
     """
-    if not subnets:
-        return
+    subnets = delegated.subnets
+    yield prefix_set("delegations", 6, delegated.prefixes)
     numbered = [each for each in subnets if each.prefix]
     for at, each in enumerate(numbered):
         yield chain(f"exit{at}", "", *_exit(each, marks, usable, working))
@@ -83,6 +95,7 @@ def delegation_chains(
         *(f"ip6 daddr @{each} accept" for each in ("internal", "private", "nearby")),
         "ct direction reply goto reply",
         "fib daddr type { local, anycast, multicast } accept",
+        *(f"ip6 daddr @delegations {each}" for each in refusals("no network of this site has this prefix")),
         *(f"ip6 saddr {each.prefix} goto exit{at}" for at, each in enumerate(numbered)),
         f'{stale} drop comment "the network does not have this prefix"',
     )

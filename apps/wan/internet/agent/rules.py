@@ -15,7 +15,7 @@ from typing import Final
 
 from apps.wan.formats.lan_spec import PROTOCOLS, Exit, Forward
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec, QueuedClass
-from apps.wan.internet.agent.ipv6_rules import Subnet, delegation_chains, refusals
+from apps.wan.internet.agent.ipv6_rules import Delegated, delegation_chains, refusals
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
 from apps.wan.shared.agent.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS, UNTRANSLATED_MARK
 from apps.wan.shared.agent.nft import interface_set, matches_of, prefix_set, rejection
@@ -69,7 +69,6 @@ class Networks:
         has_left_headquarters: whether servers may still send through it, for connections that no longer go there.
         has_ipsec: whether packets pass postrouting towards an uplink before they are encrypted.
         chosen: the hosts that have an uplink or a public address of their own.
-        subnets: the networks that take an IPv6 prefix from the providers.
     """
 
     uplinks: Mapping[str, int]
@@ -83,7 +82,7 @@ class Networks:
     has_left_headquarters: bool = False
     has_ipsec: bool = False
     chosen: Sequence[Exit] = ()
-    subnets: Sequence[Subnet] = ()
+    delegated: Delegated | None = None
 
     @property
     def has_fixed_addresses(self) -> bool:
@@ -151,7 +150,11 @@ def branch_rules(
     working += (name for name in failed if name not in exits.dead)
     ipv6 = [
         *_exit_filter(policy, networks, 6, _clamps(exits, 6), exits.dead),
-        *delegation_chains(networks.subnets, networks.uplinks, usable, working),
+        *(
+            delegation_chains(networks.delegated, networks.uplinks, usable, working)
+            if networks.delegated
+            else ()
+        ),
     ]
     return _table(4, networks, ipv4) + _table(6, networks, ipv6)
 

@@ -14,6 +14,7 @@ from apps.wan.lan.portal.models import DhcpReservation, LanNetwork
 from apps.wan.lan.portal.selectors import LanStatus, Status
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, status_row
+from apps.wan.uplinks.engine.provider_health import DOWN
 from nfvportal.plugins import Cell, SitePanel
 
 
@@ -81,7 +82,9 @@ def open_ports_panel(own: GatewayPanels) -> SitePanel | None:
             Status("down", "failed", lan.error) if lan.error else Status("up", "installed")
         )
         if not addresses:
-            status = Status("idle", "inactive", "Its network has no global IPv6 prefix, or no DHCP.")
+            status = Status(
+                "idle", "inactive", "Its network has no global IPv6 prefix on a working line, or no DHCP."
+            )
         link = own.link(str(host), f"reservations/{host.pk}/")
         rows.append(status_row(link, status, host.ipv6_open_ports, ", ".join(addresses)))
     return SitePanel(
@@ -94,7 +97,7 @@ def open_ports_panel(own: GatewayPanels) -> SitePanel | None:
 
 
 def public_addresses(lan: LanStatus, host: DhcpReservation) -> list[str]:
-    """Return the addresses at which the Internet reaches a host's open ports, one for each provider."""
+    """Return the addresses at which the Internet reaches a host's open ports, one for each working provider."""
     networks = (each for each in lan.networks if each.has_dhcp and containing(host.address, each.prefixes))
     return [
         host_address(each, host.ipv6_suffix)
@@ -106,6 +109,10 @@ def public_addresses(lan: LanStatus, host: DhcpReservation) -> list[str]:
 def _global_prefixes(lan: LanStatus, network: LanNetwork) -> list[str]:
     found = global_prefixes(network.prefixes)
     if any(each.name == network.name and each.status.state == "up" for each in subnet_states(lan)):
-        delegated = (each.prefix for each in uplink_states(lan) if each.status.state == "up")
+        failed = set(lan.gateway.uplinks.filter(report__state=DOWN).values_list("interface__name", flat=True))
+        working = (
+            each for each in uplink_states(lan) if each.status.state == "up" and each.name not in failed
+        )
+        delegated = (each.prefix for each in working)
         found += filter(None, (subnet_of(each, network.ipv6_subnet) for each in delegated))
     return found

@@ -218,8 +218,11 @@ def test_hosts_rules_and_open_ports_follow_a_new_prefix(wan, bed):
     assert connects("net", "host", "2001:db8:b:1::25", PORT, PATIENCE_S)
     assert not connects("guest", "host", "2001:db8:c:1::25", PORT)
     foreign_count = bed[1].foreign_count()
-    with open_socket("host", "udp", "2001:db8:a:1::25") as stale, open_socket("net", "udp", "::") as receiver:
-        assert not datagram_source(stale, receiver, SERVER)
+    ip("host", "address add 2001:db8:b:1::99/64 dev eth0 nodad preferred_lft 0")
+    for former in ("2001:db8:a:1::25", "2001:db8:b:1::99"):
+        with open_socket("host", "udp", former) as stale, open_socket("net", "udp", "::") as receiver:
+            assert not datagram_source(stale, receiver, SERVER)
+    ip("host", "address delete 2001:db8:b:1::99/64 dev eth0")
     assert bed[1].foreign_count() == foreign_count
 
 

@@ -14,7 +14,9 @@ from apps.wan.internet.engine.policy import LOCAL
 from apps.wan.lan.agent.delegation.client import DelegationClient
 from apps.wan.shared.agent.part import Delegation, GatewayState, Part
 from apps.wan.shared.agent.uplinks import own_policy
+from apps.wan.shared.engine.site_prefixes import containing
 from nfvportal.agent.role import RoleContext
+from nfvportal.datapath.linux.trace_records import Trace
 from nfvportal.datapath.linux.uplinks import find_ipv6_router
 
 # A provider gets so long to answer before a network without a prefix is a fault.
@@ -60,6 +62,15 @@ class DelegationPart(Part):
     def report(self) -> Mapping[str, object]:
         """Return the prefix of each uplink and network, or why it has none."""
         return self._report
+
+    def explain(self, trace: Trace) -> Mapping[str, object]:
+        """Return the uplink by which a packet from the Internet arrives: that of its destination's provider."""
+        packet, state = trace.packet, self.state
+        owners = [
+            name for name, each in state.delegations.items() if containing(packet.destination, [each.prefix])
+        ]
+        is_wrong = packet.interface in state.uplinks.networks and owners and packet.interface not in owners
+        return {"arrival_interface": owners[0]} if is_wrong else {}
 
     async def withdraw(self) -> None:
         """End the clients."""
