@@ -21,7 +21,9 @@ from nfvportal.datapath.linux.uplinks import find_ipv6_router
 
 # A provider gets so long to answer before a network without a prefix is a fault.
 PATIENCE_S: Final = 60.0
-_NO_ROUTER: Final = "{} has no IPv6 router; let the gateway's system accept router advertisements there"
+_NO_ROUTER: Final = (
+    "{} has no IPv6 router; if its line works, let the system accept router advertisements there"
+)
 
 
 class DelegationPart(Part):
