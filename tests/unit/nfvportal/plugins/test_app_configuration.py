@@ -60,6 +60,7 @@ def specs():
             del tunnel["number"]
         for listener in spec.get("listeners", ()):
             del listener["private_key"]
+        spec.get("lan", {}).pop("client_id", None)
         text = json.dumps(spec, sort_keys=True)
         for name, path in Chain.objects.exclude(path=None).values_list("name", "path"):
             text = re.sub(rf'(?<="path": ){path}\b|"{path}"(?=: 1}})', name, text)
