@@ -4,6 +4,9 @@ Only hosts that get all names, unfiltered, ask the resolver itself. The zones' r
 small resolver on a port of its own.
 """
 
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 from apps.wan.formats.lan_spec import MAX_NETWORKS, LanSpec, Network
@@ -30,8 +33,25 @@ def filters_of(lan: LanSpec, network: Network) -> tuple[NameFilter, ...]:
     return tuple(each for each in lan.filters if network.name in each.allowed and lan.has_resolver)
 
 
-def views_of(lan: LanSpec, network: Network) -> dict[str, View]:
+@dataclass(frozen=True)
+class _Same:
+    """Makes a spec a key of a cache. It holds the spec, so no other object gets its identity meanwhile."""
+
+    identity: int
+    lan: LanSpec = field(compare=False)
+
+
+def views_of(lan: LanSpec, network: Network) -> Mapping[str, View]:
     """Return source prefix -> view, in the order of ``name_access``."""
+    return _all_views(_Same(id(lan), lan))[network]
+
+
+@lru_cache(maxsize=2)  # it reads every rule, and each table and part asks for it
+def _all_views(same: _Same) -> dict[Network, dict[str, View]]:
+    return {network: _views_of(same.lan, network) for network in same.lan.networks}
+
+
+def _views_of(lan: LanSpec, network: Network) -> dict[str, View]:
     first, views = VIEW_PORTS[_PER_NETWORK * lan.networks.index(network)], {}
     # A remote device sends all its queries here, also those for what it reaches without the tunnel.
     least = Access.PUBLIC if network.device == REMOTE_INTERFACE else Access.NONE

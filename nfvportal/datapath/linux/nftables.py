@@ -63,7 +63,7 @@ class NftTable:
             is_repair = bool(text and self._text) and not self.is_intact()
             for _ in range(INSTALL_ATTEMPTS):
                 before = generation()
-                tables = (f"table {family} {self._name}" for family in self._read())
+                tables = (f"table {family} {name}" for family, name in table_dormancy() if name == self._name)
                 script = "".join(f"add {table}\ndelete {table}\n" for table in tables) + text
                 if script:
                     nft("-f", "-", text=f"{script}\n")

@@ -193,6 +193,8 @@ class _Table:
         )
         self._rules = [(at, rule) for at, rule in enumerate(site.lan.rules, 1) if self._is_in_force(rule)]
         self._counterparts = cache(partial(counterparts, site.lan))
+        self._local_ranges = listed(of_version(version, LOCAL_RANGES))
+        self._known_matches = cache(self._matches)
         self._reached: dict[int, ZoneRule] = {}
         self._dns = DnsRules(
             site.lan,
@@ -412,9 +414,7 @@ class _Table:
 
     def _end_matches(self, rule: ZoneRule, endpoint: Endpoint, end: _End, *, is_source: bool) -> list[str]:
         is_widened = not self._counts and rule.action == "allow" and self._groups.has_hosts(endpoint)
-        public = [
-            f"{self._ip} {end.address} != {listed(of_version(self._version, LOCAL_RANGES))}"
-        ] * is_widened
+        public = [f"{self._ip} {end.address} != {self._local_ranges}"] * is_widened
         is_denial = rule.action == "deny"
         own = (
             self._counterparts(endpoint, is_denial=is_denial, is_source=is_source)
@@ -422,7 +422,7 @@ class _Table:
             else ()
         )
         implied = [f"ip6 {end.address} {listed(own)}"] if own else []
-        return [*self._matches(endpoint, end), *public, *implied]
+        return [*self._known_matches(endpoint, end), *public, *implied]
 
     def _services(self, services: Collection[Service], server: _End) -> list[str]:
         found = [
