@@ -76,6 +76,16 @@ def test_addresses_and_routes_are_checked_against_what_the_uplinks_report(admin)
     )
 
 
+@pytest.mark.parametrize("length", [31, 32])
+def test_the_gateways_address_on_a_point_to_point_line_is_no_further_address(admin, length):
+    Interface.objects.filter(device__name="shop-gw", name="wan1").update(
+        reported_addresses=[f"198.51.100.2/{length}"]
+    )
+    assert "must not be the gateway's address" in refusal(
+        admin, "public-addresses", **SECOND | {"address": "198.51.100.2"}
+    )
+
+
 def test_a_published_host_is_listed_needs_a_reservation_and_fails_with_its_line(admin):
     form = FormPage(admin, "/wan/gateways/shop-gw/addresses/add/")
     assert (

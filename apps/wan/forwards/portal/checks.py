@@ -75,17 +75,16 @@ def public_address_clean(row: PublicAddress) -> None:
 
 def _provider_network_check(row: PublicAddress) -> None:
     """Check an address against the networks that the gateway's uplinks are known to be in."""
+    address = IPv4Address(row.address)
     for name, own in uplink_networks(row.gateway):
-        if IPv4Address(row.address) in own.network:
-            if name != row.uplink:
-                raise InvalidInputError("uplink", f"{row.address} is in the network {own.network} of {name}")
-            if own.network.prefixlen < 31 and IPv4Address(row.address) in (
-                own.ip,
-                own.network[0],
-                own.network[-1],
-            ):
-                limit = f"must not be the gateway's address, or the first or last of {own.network}"
-                raise InvalidInputError("address", limit)
+        if address not in own.network:
+            continue
+        if name != row.uplink:
+            raise InvalidInputError("uplink", f"{address} is in the network {own.network} of {name}")
+        is_reserved = own.network.prefixlen < 31 and address in (own.network[0], own.network[-1])
+        if address == own.ip or is_reserved:
+            limit = f"must not be the gateway's address, or the first or last of {own.network}"
+            raise InvalidInputError("address", limit)
 
 
 def is_dynamic(gateway_name: str, host: str) -> bool:
