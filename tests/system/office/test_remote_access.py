@@ -58,6 +58,8 @@ def test_a_person_reaches_one_server_until_the_device_is_revoked(bed, operator):
     )
     wait_reaches(bob)
     assert not connects("bob", "ann", ann.address, 443)
+    # The rules work before the portal hears that they do. Until then, every device is shown as pending.
+    operator.wait_applied(GATEWAY)
     shown = operator.wait(lambda: (row := device_of(operator, "ann"))["rx_bytes"] and row, "ann is shown")
     assert (shown["state"], shown["origin"]) == ("connected", ann.public)
 
