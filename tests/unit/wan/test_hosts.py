@@ -6,17 +6,20 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from django.contrib.auth.models import User
+from django.db import connection
+from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
 from apps.wan.history.agent.firewall import BURST_COUNT, PER_SOURCE_COUNT, FirewallRecorder
 from apps.wan.history.portal.models import DeniedConnection, LanHost
-from apps.wan.lan.portal.models import LanSettings, UsageHour, ZonePolicy
+from apps.wan.lan.portal.models import LanReport, LanSettings, UsageHour, ZonePolicy
+from apps.wan.lan.portal.reports import site_reports_ingest
 from apps.wan.pairs.portal.models import TunnelEnd, WanLink
 from apps.wan.tasks import prune_hosts
 from apps.wan.zones.engine.rules import rule_key
 from nfvportal.portal.accounts.models import SiteLimit
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.models import Device, Site
 from tests.support.form_pages import FormPage
 from tests.support.people import session_client
 from tests.unit.wan.shop_lan import MAC, add, change, device, lan_of, page_of, samples
@@ -40,6 +43,26 @@ def host(admin):
     samples(interval_s=5, hosts=[["10.11.1.107", 3_000_000, 1000]], destinations=[])
     samples(first_at_s=time.time(), **DENIAL)
     return LanHost.objects.get(name="till")
+
+
+def test_usage_takes_as_many_queries_for_three_gateways_as_for_one(host):
+    gateways = [host.gateway, *(Device.objects.create(name=name, site=host.gateway.site) for name in "xy")]
+    for gateway in gateways:
+        LanSettings.objects.update_or_create(gateway=gateway, defaults={"counts_usage": True})
+
+    def query_count(senders):
+        hosts = [["10.11.1.107", 5, 1], ["FD00::0107", 3, 1], ["10.11.1.256", 1, 1], ["10.11.1.8", -1, 1], 7]
+        usage = {"at_s": [time.time()], "interval_s": [5], "hosts": [hosts], "destinations": [[]]}
+        with CaptureQueriesContext(connection) as queries:
+            site_reports_ingest([(gateway.pk, usage) for gateway in senders])
+        return len(queries)
+
+    query_count(gateways)
+    assert query_count(gateways) == query_count(gateways[:1])
+    assert LanReport.objects.get(gateway=host.gateway).usage["hosts"] == {
+        "10.11.1.107": [5, 1, "till"],
+        "fd00::107": [3, 1, "till"],
+    }
 
 
 def found(client, text, category="Hosts"):

@@ -18,6 +18,7 @@ from apps.wan.lan.portal.specs import counts_usage
 from apps.wan.pairs.portal.reports import MAX_AT_S, moment_of
 from apps.wan.shared.portal.rows import DeviceBatches, DeviceRows, device_rows, of_kind
 from apps.wan.zones.engine.rules import MAX_RULES
+from nfvportal.common.inputs.records import is_plain_ipv4
 from nfvportal.portal.base.bulk_sql import rows_lock, rows_update
 from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, number, text
 from nfvportal.portal.inventory.models import Device, Interface
@@ -31,6 +32,8 @@ _AT_S, _COUNT = number(0, MAX_AT_S), count(1, 2**50)
 
 def _is_address(value: object) -> bool:
     """Only the usual notation, because addresses are compared as text."""
+    if is_plain_ipv4(value):
+        return True
     try:
         return isinstance(value, str) and "%" not in value and str(ip_address(value)) == value
     except ValueError:
@@ -167,9 +170,9 @@ def hosts_store(sightings: Collection[Sighting]) -> None:
         key = each.mac or next(
             (host.key for host in own.values() if each.address in host.addresses), each.address
         )
-        host = own.setdefault(
-            key, LanHost(gateway_id=each.gateway_id, key=key, mac=each.mac, seen_at=each.at)
-        )
+        if key not in own:
+            own[key] = LanHost(gateway_id=each.gateway_id, key=key, mac=each.mac, seen_at=each.at)
+        host = own[key]
         before = host.name, host.addresses, host.seen_at
         if each.at >= host.seen_at or each.address not in host.addresses:
             ordered = (

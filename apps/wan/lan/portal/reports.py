@@ -5,7 +5,6 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
-from functools import lru_cache
 from math import inf
 from typing import Any, Final
 
@@ -26,16 +25,17 @@ from apps.wan.standby.portal.models import Standby
 from apps.wan.standby.portal.services import with_standbys_mark
 from nfvportal.common.checks import whole_of
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.inputs.records import address, prefix, read_record, write_record
+from nfvportal.common.inputs.records import address, is_plain_ipv4, prefix, read_record, write_record
 from nfvportal.portal.base.bulk_sql import rows_lock, rows_update
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.fleet.southbound.sample_rows import Batch, keeps_limits, number, text
+from nfvportal.portal.fleet.southbound.sample_rows import Batch, count, keeps_limits, number, text
 from nfvportal.portal.inventory.desired_states import device_announce
 
 KEPT_PER_HOUR: Final = 200
 USUAL_LEASE_MINUTES: Final = 720
 KINDS: Final = ("hosts", "destinations")
 _PROBLEM: Final = text(re.compile(".{0,1000}", re.DOTALL))
+_is_bytes: Final = count(0, 2**50)
 
 
 def _is_flag(value: object) -> bool:
@@ -141,7 +141,8 @@ def _by_name(batch: Batch, value: object, most: int) -> dict[str, dict[str, Any]
 @transaction.atomic(savepoint=False)
 def site_reports_ingest(batches: DeviceBatches) -> None:
     """Take the DHCP leases and the usage of existing gateways, in a constant number of queries."""
-    reports = rows_lock(LanReport.objects.only("leases", "leases_at", "usage_at"), {pk for pk, _ in batches})
+    rows = LanReport.objects.only("leases", "leases_at", "usage", "usage_at")
+    reports = rows_lock(rows, {pk for pk, _ in batches})
     counting = counting_gateways(reports.keys())
     if leases := _recent(LEASES, of_kind(batches, BatchKind.LEASES)):
         _leases_store(reports, leases)
@@ -191,6 +192,7 @@ def _leases(row: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
 
 def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
     """Take the largest hosts and destinations of some time, and add them to their hour."""
+    rows = [(pk, row | {kind: dict(_talkers(row[kind])) for kind in KINDS}) for pk, row in rows]
     names = {pk: {each["address"]: each["name"] for each in report.leases} for pk, report in reports.items()}
     reserved = DhcpReservation.objects.filter(gateway__in=reports).exclude(name="")
     for gateway_id, own, name in reserved.values_list("gateway", "address", "name"):
@@ -202,7 +204,11 @@ def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
     newer, silent = set(), []
     for device_id, row in rows:
         report, at = reports[device_id], moment_of(row["at_s"])
-        talkers = {kind: dict(_talkers(row[kind], names[device_id])) for kind in KINDS}
+        name_of = names[device_id].get
+        talkers = {
+            kind: {own: [down, up, name_of(own, "")] for own, (down, up) in row[kind].items()}
+            for kind in KINDS
+        }
         if report.usage_at is None or at > report.usage_at:
             if (
                 report.usage_at
@@ -231,7 +237,7 @@ def _usage_store(reports: Mapping[int, LanReport], rows: DeviceRows) -> None:
 
 def _ipv6_names(rows: DeviceRows) -> Iterator[tuple[int, str, str]]:
     """Leases and reservations are for IPv4. An IPv6 address gets the name of the host with its MAC address."""
-    asked = {(pk, own) for pk, row in rows for own, _ in _talkers(row["hosts"], {}) if ":" in own}
+    asked = {(pk, own) for pk, row in rows for own in row["hosts"] if ":" in own}
     if not asked:
         return
     hosts = LanHost.objects.filter(
@@ -245,17 +251,15 @@ def _hour_of(row: Mapping[str, Any]) -> datetime:
     return moment_of(row["at_s"]).replace(minute=0, second=0, microsecond=0)
 
 
-@lru_cache(maxsize=4096)  # most destinations are the same at all sites
-def _address(text: str) -> str:
-    return str(address(4, 6)("", text))
-
-
-def _talkers(items: list[Any], names: Mapping[str, str]) -> Iterator[tuple[str, list[Any]]]:
+def _talkers(items: list[Any]) -> Iterator[tuple[str, tuple[int, int]]]:
+    """Yield the valid items, as an address with its bytes down and up."""
     for item in items[:MAX_TALKERS]:
-        with contextlib.suppress(InvalidInputError, TypeError, ValueError):
+        try:
             own, down, up = item
-            own = _address(own)
-            yield own, [whole_of("", down, 0, 2**50), whole_of("", up, 0, 2**50), names.get(own, "")]
+            if _is_bytes(down) and _is_bytes(up):
+                yield own if is_plain_ipv4(own) else str(address(6)("", own)), (down, up)
+        except (InvalidInputError, TypeError, ValueError):
+            continue
 
 
 def _recent(batch: Batch, batches: DeviceBatches) -> DeviceRows:

@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from functools import cached_property
-from heapq import nlargest
 from ipaddress import IPv4Address
 from typing import Any, Final, NamedTuple
 
@@ -55,7 +54,7 @@ def talkers_sum(parts: Iterable[Talkers], most: int) -> dict[str, list[Any]]:
         for address, (down, up, name) in part.items():
             before = total.get(address, (0, 0, ""))
             total[address] = [before[0] + down, before[1] + up, name or before[2]]
-    return dict(nlargest(most, total.items(), key=lambda item: item[1][0] + item[1][1]))
+    return dict(sorted(total.items(), key=lambda item: -item[1][0] - item[1][1])[:most])
 
 
 class LanStatus:

@@ -122,7 +122,7 @@ TRAFFIC: Final = Batch(
 
 def rows_of(batch: Batch, columns: Columns) -> list[dict[str, Any]] | None:
     """Return the rows that keep every limit, with a value or ``None`` for each column; ``None``: refused as a whole."""
-    return valid_rows(batch, columns, REFUSED.labels(batch.name).inc)
+    return valid_rows(batch, columns, lambda row_count: REFUSED.labels(batch.name).inc(row_count))
 
 
 def device_rows(batch: Batch, batches: DeviceBatches) -> DeviceRows:

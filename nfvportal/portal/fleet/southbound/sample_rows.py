@@ -52,13 +52,14 @@ def valid_rows(
         return None
     (length,) = lengths
     absent = [None] * length
-    names = list(dict.fromkeys((*batch.required, *batch.optional)))
+    names = {**batch.required, **batch.optional}.keys()
     rows = [
         dict(zip(names, values, strict=True))
         for values in zip(*(columns.get(name, absent) for name in names), strict=True)
     ]
     good = rows if _all_keep_limits(batch, columns) else [row for row in rows if keeps_limits(batch, row)]
-    count_rejected(length - len(good))
+    if len(good) < length:
+        count_rejected(length - len(good))
     return good
 
 
