@@ -2,7 +2,7 @@
 
 import logging
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pkgutil import resolve_name
 from typing import Any
 
@@ -10,6 +10,7 @@ from django.core.exceptions import ValidationError
 from django.db import transaction
 
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.base.bulk_sql import rows_update
 from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.desired_states import device_announce, devices_mark
 from nfvportal.portal.inventory.enrolment import MAX_INTERFACES
@@ -25,10 +26,13 @@ def interface_reports_store(reports: Sequence[tuple[int, Mapping[str, Sequence[A
     held = defaultdict[int, dict[str, Interface]](dict)
     for row in Interface.objects.filter(device__in={pk for pk, _ in reports}).order_by():
         held[row.device_id][row.name] = row
+    news = {}
     for device_id, columns in reports:
         rows = zip(columns.get("name", ()), columns.get("addresses", ()), strict=False)
         if not all(_is_known(held[device_id], str(name), addresses) for name, addresses in rows):
-            interfaces_report(device_id=device_id, columns=columns)
+            news[device_id] = columns
+    if news:
+        _news_store(news)
 
 
 def _is_known(held: Mapping[str, Interface], name: str, reported: Any) -> bool:
@@ -39,26 +43,40 @@ def _is_known(held: Mapping[str, Interface], name: str, reported: Any) -> bool:
     return bool(row.addresses and not row.is_learned) or _merged(row.addresses, reported) == row.addresses
 
 
-def interfaces_report(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
-    """Take an agent's report, with the columns ``name``, ``mac`` and ``addresses``. Invalid rows are skipped."""
+@transaction.atomic
+def _news_store(reports: Mapping[int, Mapping[str, Sequence[Any]]]) -> None:
+    """Take reports by device, with the columns ``name``, ``mac`` and ``addresses``."""
+    devices = Device.objects.in_bulk(reports.keys())
+    held = defaultdict[int, dict[str, Interface]](dict)
+    for row in Interface.objects.filter(device__in=devices).select_for_update().order_by("pk"):
+        row.device = devices[row.device_id]
+        held[row.device_id][row.name] = row
+    changed = [row for pk, device in devices.items() for row in _changed(device, held[pk], reports[pk])]
+    rows_update(changed, ["is_learned", "reported_addresses"])
+    device_ids = {row.device_id for row in changed}
+    devices_mark(device_ids)
+    for device_id in device_ids:
+        device_announce(device_id)
+
+
+def _changed(
+    device: Device, held: dict[str, Interface], columns: Mapping[str, Sequence[Any]]
+) -> Iterator[Interface]:
+    """Save new addresses, and yield the interfaces whose report is new. Invalid rows are skipped."""
     rows = list(zip(*(columns.get(name, ()) for name in ("name", "mac", "addresses")), strict=False))
-    with transaction.atomic():
-        device = Device.objects.filter(pk=device_id).first()
-        if device is None:
-            return
-        held = {row.name: row for row in device.interfaces.select_for_update().order_by("pk")}
-        # An inventory that is maintained entirely by users gets no new rows.
-        may_add = any(row.is_learned for row in held.values())
-        shared = _shared_addresses(device)
-        for name, mac, addresses in rows[:MAX_INTERFACES]:
-            if str(name) not in held and may_add and len(held) < MAX_INTERFACES:
-                held[str(name)] = Interface(device=device, name=str(name), mac=str(mac))
-            try:
-                validate_addresses(addresses)
-                if str(name) in held:
-                    _update(held[str(name)], addresses, shared)
-            except (InvalidInputError, ValidationError) as error:
-                logger.warning("ignored interface %.40r of %s: %.200s", name, device.name, error)
+    # An inventory that is maintained entirely by users gets no new rows.
+    may_add = any(row.is_learned for row in held.values())
+    may_learn = may_add or not all(row.addresses for row in held.values())
+    shared = _shared_addresses(device) if may_learn else set()
+    for name, mac, addresses in rows[:MAX_INTERFACES]:
+        if str(name) not in held and may_add and len(held) < MAX_INTERFACES:
+            held[str(name)] = Interface(device=device, name=str(name), mac=str(mac))
+        try:
+            validate_addresses(addresses)
+            if str(name) in held and _update(held[str(name)], addresses, shared):
+                yield held[str(name)]
+        except (InvalidInputError, ValidationError) as error:
+            logger.warning("ignored interface %.40r of %s: %.200s", name, device.name, error)
 
 
 def _shared_addresses(device: Device) -> set[str]:
@@ -66,7 +84,7 @@ def _shared_addresses(device: Device) -> set[str]:
     return {address for function in functions if function for address in resolve_name(function)(device)}
 
 
-def _update(interface: Interface, reported: list[str], shared: set[str]) -> None:
+def _update(interface: Interface, reported: list[str], shared: set[str]) -> bool:
     is_learned = interface.is_learned or not interface.addresses
     addresses = interface.addresses
     if is_learned and shared.isdisjoint(addresses):
@@ -75,10 +93,9 @@ def _update(interface: Interface, reported: list[str], shared: set[str]) -> None
         interface.addresses = addresses
         entity_save(entity=interface, actor=f"agent of {interface.device.name}")
     elif reported == interface.reported_addresses:
-        return
-    Interface.objects.filter(pk=interface.pk).update(is_learned=is_learned, reported_addresses=reported)
-    devices_mark([interface.device_id])
-    device_announce(interface.device_id)
+        return False
+    interface.is_learned, interface.reported_addresses = is_learned, reported
+    return True
 
 
 def _merged(held: list[str], reported: list[str]) -> list[str]:

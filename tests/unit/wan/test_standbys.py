@@ -25,7 +25,7 @@ from apps.wan.tasks import reconcile_state, record_failover
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.fleet.reported_interfaces import interfaces_report
+from nfvportal.portal.fleet.reported_interfaces import interface_reports_store
 from nfvportal.portal.fleet.takeovers import NOT_READY, standby_alarms_sweep
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.models import Device, DeviceMark
@@ -61,7 +61,7 @@ def spec_of(name: str) -> Any:
 def test_a_takeover_leaves_the_shared_addresses_in_the_inventory(standby: Standby) -> None:
     standby.gateway.interfaces.update(is_learned=True)
     columns = {"name": ["wan-lte"], "mac": [""], "addresses": [["172.31.1.2/24"]]}
-    interfaces_report(device_id=standby.gateway_id, columns=columns)
+    interface_reports_store([(standby.gateway_id, columns)])
     row = standby.gateway.interfaces.get(name="wan-lte")
     assert (row.addresses, row.reported_addresses) == (["192.0.2.9/30"], ["172.31.1.2/24"])
 

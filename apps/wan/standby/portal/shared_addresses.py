@@ -10,6 +10,6 @@ from nfvportal.portal.inventory.models import Device
 def shared_addresses(device: Device) -> set[str]:
     """Return them with their prefix lengths: those of VRRP, and those of LAN networks."""
     rows = Standby.objects.filter(Q(gateway=device) | Q(device=device))
-    networks = LanNetwork.objects.filter(Q(gateway=device) | Q(gateway__standby__device=device))
+    networks = LanNetwork.objects.filter(gateway__in={device.pk, *(row.gateway_id for row in rows)})
     own = {address for both in networks.values_list("address", "address6") for address in both if address}
     return own | {entry.partition("=")[2] for row in rows for entry in row.addresses}

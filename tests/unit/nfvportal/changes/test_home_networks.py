@@ -7,7 +7,7 @@ import pytest
 from apps.chains.home_networks import summarised
 from apps.chains.seeds import catalogue_seed
 from apps.chains.services.setting_alarms import settings_check
-from nfvportal.portal.fleet.reported_interfaces import interfaces_report
+from nfvportal.portal.fleet.reported_interfaces import interface_reports_store
 from nfvportal.portal.inventory.models import Device, Interface
 from tests.support.chains import PARAMS, box_make, deployed, runnable, servers_report
 from tests.support.configuration import apply
@@ -41,7 +41,7 @@ def added(server):
 
 def report(*addresses):
     columns = {"name": ["lan0"], "mac": [""], "addresses": [list(addresses)]}
-    interfaces_report(device_id=Device.objects.get(name=GATEWAY).pk, columns=columns)
+    interface_reports_store([(Device.objects.get(name=GATEWAY).pk, columns)])
 
 
 def test_it_follows_networks_delegated_prefixes_and_nats():

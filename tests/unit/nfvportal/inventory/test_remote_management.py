@@ -10,7 +10,7 @@ from django.utils import timezone
 from nfvportal.common import wire
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.fleet.device_alarms import RUNNING_SINCE
-from nfvportal.portal.fleet.reported_interfaces import interfaces_report
+from nfvportal.portal.fleet.reported_interfaces import interface_reports_store
 from nfvportal.portal.fleet.tasks import sweep_offline
 from nfvportal.portal.inventory.desired_states import desired_state_applied
 from nfvportal.portal.inventory.enrolment import device_enrol, enrolment_open
@@ -84,7 +84,7 @@ def test_roles_that_lack_packages_share_one_alarm_with_the_command(device):
 
 def report(device, **addresses):
     columns = {"name": list(addresses), "mac": [""] * len(addresses), "addresses": list(addresses.values())}
-    interfaces_report(device_id=device.pk, columns=columns)
+    interface_reports_store([(device.pk, columns)])
     return dict(device.interfaces.values_list("name", "addresses"))
 
 
