@@ -5,12 +5,11 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import Any, Final
 
-from django.core.cache import cache
 from django.db.models import Q, QuerySet
 from django.utils import timezone
 
 from apps.wan.history.portal.leases import site_lease
-from apps.wan.history.portal.series import total_throughput
+from apps.wan.history.portal.series import recent_throughput, total_throughput
 from apps.wan.pairs.engine.pair_verdict import WORKING
 from apps.wan.pairs.portal.link_badges import BADGES
 from apps.wan.pairs.portal.link_summaries import LinkSummary, link_faults, link_summaries, links_section
@@ -30,8 +29,7 @@ from nfvportal.plugins import Chart, MapLink, Metric, SearchHit, SiteSection, St
 from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.inventory.models import Site
 
-SUMMARIES_WITHIN: Final = timedelta(seconds=30)
-# With more links, or without fast samples of all, the chart reads minute averages, once a minute.
+# With more links, or without fast samples of all, the chart reads minute averages.
 MAX_SAMPLED_LINKS: Final = 20
 _PAIR: Final = ("pair__name", "pair__gateway_a__site", "pair__gateway_b__site")
 
@@ -105,15 +103,10 @@ def _status(links: list[LinkSummary]) -> tuple[State, str]:
 
 def _chart(link_count: int, now: datetime) -> Chart:
     if not SitePair.objects.filter(has_fast_samples=False).exists() and link_count <= MAX_SAMPLED_LINKS:
-        return Chart("Throughput, 5 min", "Mbit/s", _points(now - timedelta(minutes=5), now, "raw"))
-    points = cache.get_or_set(
-        "wan:throughput", lambda: _points(now - timedelta(minutes=30), now - SUMMARIES_WITHIN, "1m"), 60
-    )
-    return Chart("Throughput, 30 min", "Mbit/s", points or [])
-
-
-def _points(since: datetime, until: datetime, resolution: str) -> list[tuple[float, float]]:
-    return [(at_s, round(bps / 1e6, 2)) for at_s, bps in total_throughput(since, until, resolution)]
+        title, points = "Throughput, 5 min", total_throughput(now - timedelta(minutes=5), now, "raw")
+    else:
+        title, points = "Throughput, 30 min", recent_throughput()
+    return Chart(title, "Mbit/s", [(at_s, round(bps / 1e6, 2)) for at_s, bps in points])
 
 
 def map_links() -> list[MapLink]:

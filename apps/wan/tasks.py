@@ -18,6 +18,7 @@ from apps.wan.history.portal.samples import (
     partitions_drop,
     partitions_make,
 )
+from apps.wan.history.portal.series import recent_throughput_refresh
 from apps.wan.lan.portal import host_records as lan_hosts
 from apps.wan.pairs.engine.pair_verdict import WORKING
 from apps.wan.pairs.portal import drills, failover_costs, peer_losses
@@ -209,6 +210,7 @@ def rollup() -> None:
     hours_roll_up(since)
     if not is_storm():
         minutes_pack(since - timedelta(minutes=1))
+        recent_throughput_refresh()
 
 
 @shared_task(name="wan.prune_hosts")

@@ -31,6 +31,7 @@ PROBLEMS_SHOWN: Final = 20
 SITES_SHOWN: Final = 5
 DEVICE_PARTS: Final = ("agents", "lab")  # their state shows in that of the sites, not in the portal's
 SHARED_FROM_SITES: Final = 100
+MAP_UP_TO_SITES: Final = 1000  # a larger map costs more than the rest of the page, so it is drawn on request
 
 _shared = SharedResult[dict[str, Any]]()
 
@@ -82,7 +83,7 @@ def _for_all_users(layout: str) -> dict[str, Any]:
         "now": now,
         "tiles": [each for each in tiles if not each.is_unused],
         "unused": [each for each in tiles if each.is_unused],
-        "topology": topology_of(sites, layout),
+        "topology": topology_of(sites, layout) if layout or len(sites) <= MAP_UP_TO_SITES else None,
         "alarm_count": len(alarms),
         "groups": groups[:PROBLEMS_SHOWN],
         "labels": labels,

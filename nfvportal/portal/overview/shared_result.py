@@ -12,7 +12,7 @@ MAX_AGE_S: Final = 10.0
 
 
 class SharedResult(Generic[T]):
-    """Of one process. Threads that ask while a result is computed wait for it."""
+    """Of one process. Threads that ask while a result is renewed get the previous one, so that they stay free."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -20,11 +20,16 @@ class SharedResult(Generic[T]):
 
     def get(self, key: Hashable, compute: Callable[[], T]) -> T:
         """Return a recent result with this key, or a new one. Callers must not change it."""
+        known = self._results.get(key)
+        if known and self._lock.locked() and time.monotonic() < known[0] + MAX_AGE_S:
+            return known[1]
         with self._lock:
-            self._results = {name: each for name, each in self._results.items() if each[0] > time.monotonic()}
-            if key not in self._results:
+            known = self._results.get(key)
+            if known is None or known[0] <= time.monotonic():
                 began_s = time.thread_time()
                 result = compute()
                 age_s = min(MAX_AGE_S, REUSE_FACTOR * (time.thread_time() - began_s))
-                self._results[key] = time.monotonic() + age_s, result
-            return self._results[key][1]
+                known = time.monotonic() + age_s, result
+                kept = {name: each for name, each in self._results.items() if each[0] > time.monotonic()}
+                self._results = kept | {key: known}
+            return known[1]

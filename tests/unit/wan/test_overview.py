@@ -7,6 +7,7 @@ from django.core.cache import cache
 from django.utils import timezone
 
 from apps.wan import overview
+from apps.wan.history.portal import series
 from apps.wan.history.portal.minutes import minutes_roll_up
 from apps.wan.history.portal.samples import LINK_COLUMNS, samples_copy
 from apps.wan.pairs.portal.models import LinkLatest, LinkState, WanLink
@@ -67,13 +68,24 @@ def test_tile_counts_working_links_and_real_failovers():
 @pytest.mark.parametrize("pair_count", [1, 11], ids=["samples", "minutes"])
 def test_chart_sums_the_links_up_to_their_bandwidth(pair_count):
     pairs_make(pair_count)
-    cache.delete("wan:throughput")
+    cache.delete("wan:total_bps")
     at = timezone.now() - timedelta(minutes=2)
     links = WanLink.objects.filter(pair__name="b001-hq")
     rows = [(at.isoformat(), row.pk, row.pair.gateway_a_id, 1, 0, 0, 1e6, 30e6, 10) for row in links]
     samples_copy("wan_linksample", LINK_COLUMNS, rows)
     minutes_roll_up(at)
     assert [mbps for _, mbps in overview.tile().chart.points] == [30 + 20]
+
+
+def test_a_worker_prepares_the_chart_of_a_large_network(monkeypatch, django_assert_num_queries):
+    monkeypatch.setattr(series, "LINKS_PER_S", 1)
+    pairs_make(30)
+    cache.delete_many(["wan:total_bps", "wan:total_bps:fresh"])
+    series.recent_throughput_refresh()
+    with django_assert_num_queries(1):  # it counts the links, and is not due again
+        series.recent_throughput_refresh()
+        assert series.recent_throughput() == []
+    cache.delete("wan:total_bps")
 
 
 def test_map_has_every_link_in_one_query_and_stale_ones_are_unknown(django_assert_num_queries):

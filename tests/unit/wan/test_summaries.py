@@ -7,7 +7,8 @@ from django.db import connection
 from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import SITE_LEASE
-from apps.wan.history.portal.minutes import minutes_pack
+from apps.wan.history.portal.minute_queries import COLUMNS
+from apps.wan.history.portal.minutes import hours_roll_up, minutes_pack, summaries_store
 from apps.wan.history.portal.samples import latest_set
 from apps.wan.lan.portal.models import LanReport, LanSettings, UsageHour
 from apps.wan.pairs.portal.models import ClassMonth, LinkState, SitePair, WanLink
@@ -54,6 +55,20 @@ def test_metrics_and_queries_use_the_latest_summary(start, age_s, rtts_s):
     assert [
         row["rtt_ms"] / 1000 for row in capacity_of(SitePair.objects.all(), ())["links"] if row["rtt_ms"]
     ] == rtts_s
+
+
+def test_many_links_take_turns_at_their_current_hour(start, monkeypatch):
+    monkeypatch.setattr("apps.wan.history.portal.minutes.ROLLED_UP_AT_ONCE", 1)
+    links, now = list(WanLink.objects.values_list("pk", flat=True)), timezone.now()
+    minute = dict.fromkeys(COLUMNS.values(), 1)
+    summaries_store((pk, now.replace(second=0, microsecond=0), minute) for pk in links)
+    counts = []
+    for _ in links:
+        hours_roll_up(now)
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT count(*) FROM wan_linkhour")
+            counts += cursor.fetchone()
+    assert counts == [1, 2, 3]
 
 
 def test_the_chart_has_summaries_but_nothing_before_the_start(start, pair):

@@ -62,6 +62,8 @@ def merged(spans: Iterable[Span]) -> list[Span]:
 
 def overlap(first: Iterable[Span], second: Iterable[Span]) -> list[Span]:
     """Return the times that both cover."""
+    if not first:  # most links have no failure
+        return []
     found, one, other = [], merged(first), merged(second)
     while one and other:
         found.append((max(one[-1][0], other[-1][0]), min(one[-1][1], other[-1][1])))
@@ -75,6 +77,8 @@ def without(spans: Iterable[Span], removed: Iterable[Span]) -> list[Span]:
     >>> without([(0, 10), (20, 30)], [(5, 22), (25, 26)])
     [(0, 5), (22, 25), (26, 30)]
     """
+    if not spans:
+        return []
     ends = [-inf, *(at_s for span in merged(removed) for at_s in span), inf]
     return overlap(spans, zip(ends[::2], ends[1::2], strict=True))
 

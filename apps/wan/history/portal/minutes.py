@@ -19,9 +19,11 @@ from django.db import connection, transaction
 
 from apps.wan.history.portal.minute_queries import COLUMNS, NAMES, minutes_sql
 from apps.wan.history.portal.samples import PARTITIONED, days_make
+from nfvportal.portal.jobs.turns import next_turn
 
 MINUTES_KEPT, HOURS_KEPT = timedelta(days=PARTITIONED["wan_minutepack"]), timedelta(days=397)
 PACKED_AT_ONCE: Final = 1000  # link hours
+ROLLED_UP_AT_ONCE: Final = 4000  # links
 PACK_BUDGET_S: Final = 5.0
 _REPLACE: Final = "ON CONFLICT (wan_link_id, minute) DO UPDATE SET " + ", ".join(
     f"{name} = excluded.{name}" for name in (*COLUMNS, "is_summary")
@@ -75,14 +77,15 @@ def minutes_roll_up(since: datetime) -> None:
 
 
 def hours_roll_up(since: datetime) -> None:
-    """Write the hours from ``since`` on, which are not packed yet; repeating it gives the same rows."""
+    """Write the hours from ``since`` on, which are not packed yet; repeating it gives the same rows.
+
+    Many links take turns, so their current hour is some minutes behind. Packing completes it.
+    """
+    links = _execute("SELECT id FROM wan_wanlink UNION ALL SELECT -id FROM wan_uplink WHERE latest <> '{}'")
     minutes = "SELECT * FROM wan_linkminute WHERE wan_link_id = due.link AND minute >= date_trunc('hour', %(since)s)"
     _execute(
-        _hours_sql(
-            "(SELECT id FROM wan_wanlink UNION ALL SELECT -id FROM wan_uplink WHERE latest <> '{}') AS due (link)",
-            minutes,
-            "<=",
-        ),
+        _hours_sql("unnest(%(links)s::bigint[]) AS due (link)", minutes, "<="),
+        links=next_turn("wan.hours", (pk for (pk,) in links), ROLLED_UP_AT_ONCE),
         since=since,
     )
 

@@ -1,11 +1,14 @@
 """Reads of what links were like over time."""
 
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Final
 
+from django.core.cache import cache
 from django.db import connection
+from django.utils import timezone
 
 from apps.wan.history.portal.minute_queries import COLUMNS, minutes_sql
+from apps.wan.pairs.portal.models import WanLink
 from apps.wan.pairs.portal.selectors import FRESH
 
 _MINUTES = minutes_sql("%(link)s", "%(since)s")
@@ -50,6 +53,9 @@ _LINK_RATES = {
         FROM wan_wanlink own CROSS JOIN LATERAL ({minutes_sql("own.id", "%(since)s")}) m
     """),
 }  # fmt: skip
+SUMMARIES_WITHIN: Final = timedelta(seconds=30)
+LINKS_PER_S: Final = 70
+_THROUGHPUT: Final = "wan:total_bps"
 
 
 def total_throughput(since: datetime, until: datetime, resolution: str) -> list[tuple[float, float]]:
@@ -68,6 +74,23 @@ def total_throughput(since: datetime, until: datetime, resolution: str) -> list[
         (row["at_s"], row["bps"])
         for row in sql_rows(statement, {"since": since, "until": until.timestamp() - period_s})
     ]
+
+
+def recent_throughput() -> list[tuple[float, float]]:
+    """Return ``total_throughput`` of the last 30 minutes, as last computed."""
+    return cache.get_or_set(_THROUGHPUT, _recent_throughput, 60) or []
+
+
+def recent_throughput_refresh() -> None:
+    """Compute it for a large network, so that no page waits for it. The more links, the less often."""
+    every_s = WanLink.objects.count() // LINKS_PER_S
+    if every_s >= 60 and cache.add(f"{_THROUGHPUT}:fresh", True, every_s):
+        cache.set(_THROUGHPUT, _recent_throughput(), every_s + 180)
+
+
+def _recent_throughput() -> list[tuple[float, float]]:
+    now = timezone.now()
+    return total_throughput(now - timedelta(minutes=30), now - SUMMARIES_WITHIN, "1m")
 
 
 def link_series(wan_link_id: int, since: datetime, resolution: str, limit: int) -> list[dict[str, Any]]:

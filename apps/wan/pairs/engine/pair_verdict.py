@@ -83,6 +83,8 @@ def pair_verdict(
 
 def _silence(gateways: tuple[str, str], port: int, links: Sequence[ToldLink]) -> str:
     """Return who does not hear whom, empty while both ends hear each other."""
+    if all(link.told.get(name) == ("up", "") for link in links for name in gateways):
+        return ""
     mute = [name for name in gateways if not any(name in link.told for link in links)]
     if mute:
         return f"no report from {_listed(mute)} yet."

@@ -1,15 +1,15 @@
 """The current state of many links, for the overview and the pages of sites."""
 
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
-from django.contrib.postgres.aggregates import ArrayAgg
-from django.db.models import Q, QuerySet
+from django.contrib.postgres.expressions import ArraySubquery
+from django.db.models import BooleanField, ExpressionWrapper, OuterRef, Q, QuerySet
 from django.utils import timezone
 
 from apps.wan.pairs.engine.pair_verdict import WORKING
 from apps.wan.pairs.portal.link_badges import BADGES, LOSS_RATIO, high_loss_ratio, is_pending
 from apps.wan.pairs.portal.mapping import worst_state_name
-from apps.wan.pairs.portal.models import LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, SitePair, WanLink
 from apps.wan.pairs.portal.pair_lines import rate_text
 from apps.wan.pairs.portal.selectors import FRESH, busier_bps, links_of_user
 from apps.wan.shared.portal.host_addresses import pair_url
@@ -38,49 +38,56 @@ class LinkSummary(NamedTuple):
 
 def link_summaries(links: QuerySet[WanLink]) -> list[LinkSummary]:
     """Summarise links in one query, without building model instances."""
-    rows = links.values(
-        *("link__name", "link__provider", "link__capacity_bps", "pair__name", "drain"),
+    reported = LinkState.objects.filter(wan_link=OuterRef("pk")).order_by().values("state")
+    rows = links.order_by().values_list(
+        *("link__name", "pair__name", "link__provider", "link__capacity_bps", "drain"),
         *("pair__gateway_a__site", "pair__gateway_b__site"),
         *("pair__gateway_a__status", "pair__gateway_b__status"),
-        *("latest__at", "latest__rx_bps", "latest__tx_bps", "latest__rtt_ms", "latest__mean_loss_ratio"),
-    ).annotate(reported=ArrayAgg("states__state"))
-    fresh_after = timezone.now() - FRESH
-    summaries = []
-    for row in rows.order_by("link__name"):
-        state = worst_state_name(filter(None, row["reported"]))
-        is_reported_failed = any(row["reported"]) and state not in WORKING
-        if is_pending(state, row["pair__gateway_a__status"], row["pair__gateway_b__status"]):
-            state, is_reported_failed = "pending", False
-        elif state != "down" and (row["latest__at"] is None or row["latest__at"] < fresh_after):
-            state = "unknown"
-        elif state == "up" and high_loss_ratio(row["latest__mean_loss_ratio"]):
-            state = "lossy"
-        is_working, capacity_bps = state in WORKING, row["link__capacity_bps"]
-        bps = busier_bps(row["latest__rx_bps"], row["latest__tx_bps"]) if is_working else None
-        summaries.append(
-            LinkSummary(
-                name=row["link__name"],
-                pair=row["pair__name"],
-                site_ids=(row["pair__gateway_a__site"], row["pair__gateway_b__site"]),
-                provider=row["link__provider"],
-                state="drained" if row["drain"] and is_working else state,
-                capacity_bps=capacity_bps,
-                # Interface counters include what the provider's queue drops.
-                throughput_bps=None if bps is None else min(bps, capacity_bps),
-                rtt_ms=row["latest__rtt_ms"] if is_working else None,
-                is_reported_failed=is_reported_failed,
-            )
-        )
-    return summaries
+        *("latest__rx_bps", "latest__tx_bps", "latest__rtt_ms", "latest__mean_loss_ratio"),
+        ExpressionWrapper(Q(latest__at__gte=timezone.now() - FRESH), BooleanField()),
+        ArraySubquery(reported),
+    )
+    return sorted(map(_summary, rows))
+
+
+def _summary(row: tuple[Any, ...]) -> LinkSummary:
+    name, pair, provider, capacity_bps, drain, site_a, site_b, status_a, status_b, *rest = row
+    rx_bps, tx_bps, rtt_ms, mean_loss_ratio, is_fresh, reported = rest
+    state = worst_state_name(reported)
+    is_reported_failed = bool(reported) and state not in WORKING
+    if is_pending(state, status_a, status_b):
+        state, is_reported_failed = "pending", False
+    elif state != "down" and not is_fresh:
+        state = "unknown"
+    elif state == "up" and high_loss_ratio(mean_loss_ratio):
+        state = "lossy"
+    is_working = state in WORKING
+    bps = busier_bps(rx_bps, tx_bps) if is_working else None
+    return LinkSummary(
+        name=name,
+        pair=pair,
+        site_ids=(site_a, site_b),
+        provider=provider,
+        state="drained" if drain and is_working else state,
+        capacity_bps=capacity_bps,
+        # Interface counters include what the provider's queue drops.
+        throughput_bps=None if bps is None else min(bps, capacity_bps),
+        rtt_ms=rtt_ms if is_working else None,
+        is_reported_failed=is_reported_failed,
+    )
 
 
 def link_faults(sites: QuerySet[Site]) -> dict[int, str]:
     """Return the worst impaired link of each branch, and of each headquarters that has one in every site pair."""
     at_sites = WanLink.objects.filter(Q(pair__gateway_a__site__in=sites) | Q(pair__gateway_b__site__in=sites))
     suspects = at_sites.filter(
-        Q(pk__in=LinkState.objects.filter(state__in=IMPAIRED).values("wan_link"))
-        | Q(latest__mean_loss_ratio__gte=LOSS_RATIO)
-        | Q(drain__isnull=False)
+        pk__in=LinkState.objects.filter(state__in=IMPAIRED)
+        .order_by()
+        .values("wan_link")
+        .union(
+            LinkLatest.objects.filter(mean_loss_ratio__gte=LOSS_RATIO).order_by().values("wan_link"),
+            WanLink.objects.filter(drain__isnull=False).order_by().values("pk"),
+        )
     )
     impaired = [link for link in link_summaries(suspects) if link.state in IMPAIRED]
     if not impaired:

@@ -20,6 +20,7 @@ from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.models import DesiredState, Device, Site
 from nfvportal.portal.overview.dashboard import dashboard
+from nfvportal.portal.overview.shared_result import SharedResult
 from nfvportal.portal.overview.tiles import sparkline
 from nfvportal.portal.runtime.health import heartbeats
 from nfvportal.portal.runtime.health.heartbeats import valkey
@@ -230,6 +231,22 @@ def test_the_map_is_geographic_if_many_sites_have_coordinates() -> None:
     assert (is_geographic(), is_geographic("geographic")) == (False, True)
     Site.objects.update(latitude=1, longitude=1)
     assert not is_geographic("geographic")
+
+
+def test_a_large_map_is_drawn_on_request(monkeypatch) -> None:
+    monkeypatch.setattr("nfvportal.portal.overview.dashboard.MAP_UP_TO_SITES", 2)
+    sites_make(3)
+    client = session_client("viewer")
+    without, drawn = (client.get(path).content.decode() for path in ("/", "/?layout=auto"))
+    assert 'href="?layout=auto">Show the map of 3 sites' in without
+    assert ("map-data" in without, "map-data" in drawn) == (False, True)
+
+
+def test_nobody_waits_while_a_shared_result_is_renewed(monkeypatch) -> None:
+    monkeypatch.setattr("nfvportal.portal.overview.shared_result.REUSE_FACTOR", 0)
+    shared = SharedResult()
+    assert shared.get("key", lambda: "old") == "old"
+    assert shared.get("key", lambda: f"after {shared.get('key', pytest.fail)}") == "after old"
 
 
 def cost_of(client: Client, path: str) -> tuple[int, int]:
