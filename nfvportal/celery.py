@@ -2,14 +2,13 @@
 
 import gc
 import os
-from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from celery import Celery, signals
 from celery.contrib.django.task import DjangoTask
 from kombu.entity import Queue
 
+from nfvportal.plugins.priority import prefer_this_process
 from nfvportal.plugins.queues import PREFERRED
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
@@ -107,9 +106,8 @@ def _prepare_worker(sender: Any, **_: object) -> None:
     """Exempt the loaded code from garbage collection, and collect less often: tasks read thousands of rows."""
     gc.freeze()
     gc.set_threshold(20_000, 5, 5)
-    if sender.hostname.startswith(PREFERRED) and os.getsid(0) == os.getpid():
-        with suppress(OSError):  # only root may; an installed portal has a weight in its unit
-            Path("/proc/self/autogroup").write_text("-10")
+    if sender.hostname.startswith(PREFERRED):
+        prefer_this_process()
 
 
 signals.worker_init.connect(_prepare_worker)

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any
 
 from websockets.asyncio.client import ClientConnection
@@ -18,6 +18,7 @@ from nfvportal.common.wire import Frame
 logger = logging.getLogger(__name__)
 WELCOME_WITHIN_S = 15.0
 MAX_SPREAD_S = 30.0
+MAX_HEARTBEAT_S = 60.0
 SILENT_BEATS = 3
 
 
@@ -36,6 +37,7 @@ class Connection:
         socket: the open websocket.
         outbox: what is still to tell.
         telemetry: the pending summaries; it also gets the leases.
+        specs: by role, those of which the hello has a digest.
         on_desired: called with every ``desired`` frame.
         on_welcome: called once the portal accepted us, before the outbox is drained.
         on_update: called with the digest of an archive that should replace this agent.
@@ -48,6 +50,7 @@ class Connection:
         socket: ClientConnection,
         outbox: Outbox,
         telemetry: Telemetry,
+        specs: Mapping[str, object],
         on_desired: Callable[[Frame], None],
         on_welcome: Callable[[], None],
         on_update: Callable[[str], None],
@@ -57,7 +60,7 @@ class Connection:
         self._socket = socket
         self._outbox = outbox
         self._telemetry = telemetry
-        self._specs: dict[str, object] = {}  # by role, as the portal sent them last
+        self._specs = dict(specs)  # by role, as the portal sent them last
         self._on_desired = on_desired
         self._on_welcome = on_welcome
         self._on_update = on_update
@@ -67,6 +70,8 @@ class Connection:
         self._parts = PartsJoiner()
         self._heard_at = time.monotonic()
         self.is_queued = False  # the portal has said that others come first
+        self.is_resumed = False  # the portal still knows the states of the roles
+        self._slow_heartbeat_s, self._is_portal_overloaded = 0.0, False
         self.spread_s = 0.0
         self.wake = asyncio.Event()
 
@@ -81,9 +86,12 @@ class Connection:
         while True:
             async with asyncio.timeout(WELCOME_WITHIN_S):
                 answer = wire.decode(await self._socket.recv(), wire.FROM_PORTAL)
-            if answer["type"] != "ping":
+            if answer["type"] == "ping":
+                self.is_queued = True
+            elif answer["type"] == "resumed":
+                self.is_resumed = True
+            else:
                 break
-            self.is_queued = True
         self.spread_s = min(max(answer.get("spread_s", 0), 0), MAX_SPREAD_S)
         if answer["type"] == "refused":
             raise RefusedError(answer["code"], answer["reason"])
@@ -126,7 +134,7 @@ class Connection:
         match frame["type"]:
             case "desired" | "desired_patch":
                 role = frame["role"]
-                # A patch that does not fit ends the connection, and the next one begins with whole states.
+                # A patch that does not fit ends the connection, and the next one begins with digests.
                 self._specs[role] = (
                     patched(self._specs[role], frame["patch"]) if "patch" in frame else frame["spec"]
                 )
@@ -139,6 +147,11 @@ class Connection:
                 self._telemetry.lease(frame["role"], frame["key"], frame["duration_s"])
             case "ping":
                 self.reply({"type": "pong", "at_s": frame["at_s"]})
+            case "pong":
+                if self._is_portal_overloaded:  # the summaries may be due now
+                    self.wake.set()
+                self._is_portal_overloaded = frame.get("is_overloaded", False)
+                self._slow_heartbeat_s = min(frame.get("heartbeat_s", 0.0), MAX_HEARTBEAT_S)
             case "update":
                 self._on_update(frame["sha256"])
             case "retry":
@@ -154,8 +167,9 @@ class Connection:
                 await self._send(self._replies.get_nowait())
             for frame in self._outbox.take():
                 await self._send(frame)
-            for frame in self._telemetry.spool.take() if self._telemetry.has_summaries else ():
-                await self._send(frame)
+            if self._telemetry.has_summaries and not self._is_portal_overloaded:
+                for frame in self._telemetry.spool.take():
+                    await self._send(frame)
             await self.wake.wait()
             self.wake.clear()
 
@@ -175,9 +189,17 @@ class Connection:
         await self._socket.send(text)
 
     async def _beat(self, heartbeat_s: float) -> None:
+        waited_s = 0.0
         while True:
-            await asyncio.sleep(heartbeat_s)
-            if time.monotonic() - self._heard_at > SILENT_BEATS * heartbeat_s:
+            await asyncio.sleep(heartbeat_s)  # never longer: the portal may expect the usual heartbeat again
+            waited_s += heartbeat_s
+            period_s = max(heartbeat_s, self._slow_heartbeat_s)
+            if time.monotonic() - self._heard_at > SILENT_BEATS * period_s:
                 self._socket.transport.abort()  # a closing handshake would wait for its timeout too
                 raise ConnectionError(f"the portal missed {SILENT_BEATS} heartbeats")
-            self.reply({"type": "ping", "at_s": round(time.time(), 2)})
+            if waited_s >= period_s:
+                waited_s = 0.0
+                self._ping()
+
+    def _ping(self) -> None:
+        self.reply({"type": "ping", "at_s": round(time.time(), 2)})

@@ -62,6 +62,7 @@ class Outbox:
     _samples: deque[Frame] = field(default_factory=deque)
     _state_ids: dict[str, range] = field(default_factory=dict)
     _changes: dict[str, StateChanges] = field(default_factory=dict)
+    acknowledged_id: int = 0  # the highest
     _next_id: int = 1
     _sent_up_to: int = 0
     _event_drops: int = 0
@@ -125,6 +126,7 @@ class Outbox:
         """Forget an event that the portal has committed; unknown ids are ignored."""
         with self._lock:
             self._events.pop(event_id, None)
+            self.acknowledged_id = max(self.acknowledged_id, event_id)
             for changes in self._changes.values():
                 changes.acknowledge(event_id)
 

@@ -34,6 +34,7 @@ from nfvportal.agent.spool import Spool
 from nfvportal.agent.telemetry import Telemetry
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.common.parts import spec_digest
 from nfvportal.common.wire import Frame
 from nfvportal.datapath.linux.capabilities import kernel_capabilities, retry_mptcp
 
@@ -266,7 +267,10 @@ class Agent:
             self._options.portal.spread_s = self._connection.spread_s
         updates.prove()
         self._guard.connected()
-        self._tell_states()
+        is_known = self._connection is not None and self._connection.is_resumed
+        # A role that began meanwhile has not reported yet, and a state may be among the dropped events.
+        if not is_known or self._told_states != self._desired.keys() or self._outbox.drops.event_count:
+            self._tell_states()
 
     def _on_update(self, sha256: str) -> None:
         """Fetch another version of this agent, beside all else; the portal asks again when that fails."""
@@ -343,10 +347,14 @@ class Agent:
                     else {}
                 )
                 self._path = opened.path
+                specs = {role: each.spec for role, each in self._desired.items() if each.spec}
+                digests = {role: spec_digest(spec) for role, spec in specs.items()}
+                resume = {wire.RESUME: {"digests": digests, "event_id": self._outbox.acknowledged_id}}
                 self._connection = Connection(
                     socket,
                     self._outbox,
                     self._telemetry,
+                    specs,
                     self._on_desired,
                     self._on_welcome,
                     self._on_update,
@@ -358,7 +366,7 @@ class Agent:
                     partial(path_watch.fail_back, portal, opened, self._token()),
                     partial(path_watch.report_interfaces, self._connection.reply),
                 ]
-                await self._connection.run(self._hello(facts), watchers if opened.path else [])
+                await self._connection.run(self._hello(facts | resume), watchers if opened.path else [])
         except Exception as error:
             # Whatever broke the conversation, the agent goes on without it and tries again.
             return _cause(error)

@@ -7,6 +7,7 @@
 | ``{"items": [[start, stop] or {"value": V}]}`` | a list made of slices of the old one, and of new items |
 """
 
+import hashlib
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -17,6 +18,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.wire import Frame
 
 Patch = dict[str, Any]
+UNCHANGED: Final[Patch] = {"keys": {}, "removed": []}
 MAX_SPEC_BYTES: Final = 8 * 1024 * 1024
 # Text within JSON: a quotation mark or backslash takes two bytes, everything else one.
 PART_CHARACTERS: Final = wire.MAX_FRAME_BYTES // 2 - 256
@@ -26,6 +28,11 @@ MAX_PARTS: Final = 2 * MAX_SPEC_BYTES // PART_CHARACTERS
 def spec_text(spec: object) -> str:
     """Return a spec as compact ASCII text: so many characters, so many bytes."""
     return json.dumps(spec, separators=(",", ":"), allow_nan=False)
+
+
+def spec_digest(spec: object) -> str:
+    """Return a digest of a spec that does not depend on the order of its keys."""
+    return hashlib.sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:32]
 
 
 def split_frame(frame: Frame) -> Iterator[Frame]:

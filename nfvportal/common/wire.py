@@ -35,10 +35,18 @@ RUN_TOOL: Final = "run_tool"
 KERNEL_BOOT_ID: Final = "kernel_boot_id"
 # A capability in the hello, which the welcome repeats. Only then do both ends use summaries, leases and patches.
 SUMMARIES: Final = "summaries"
+# A capability in the hello: what the agent has from earlier connections, so that neither end repeats it.
+# ``digests`` has the ``spec_digest`` of each role; ``event_id`` is the last event of this boot that was acknowledged.
+# An agent that sends it also knows the frame ``resumed``, and the optional fields of a pong.
+RESUME: Final = "resume"
+# Not a frame, but a message from a session to its websocket: see ``AgentProtocol``.
+ANSWER_PINGS: Final = "nfvportal.answer_pings"
 # An agent that connects with this header waits for its welcome as long as the portal sends pings.
 WAITS_HEADER: Final = "nfvportal-waits"
 MAX_BATCHES: Final = 64
 TRY_AGAIN_CLOSE: Final = 1013  # the close code of a portal that is busy
+
+_ENCODER: Final = json.JSONEncoder(separators=(",", ":"), allow_nan=False)
 
 Frame = dict[str, Any]
 Check = Callable[[str, object], object]
@@ -112,12 +120,14 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     },
     # ``spread_s``: over this time the agents spread their next connections, should they all lose this one.
     "welcome": {"heartbeat_s": _number, SUMMARIES: flag_of, "spread_s": _number},
+    # Before the welcome: the portal knows all that the agent has reported, and never took it for offline.
+    "resumed": {},
     "refused": {"code": _text(32), "reason": _text(2000)},
     # Without a spec the role is withdrawn: the agent undoes what it made.
     "desired": {"role": _text(64), "revision": _count, "spec": _object_or_null},
     # A desired state that is larger than a frame: its JSON text in parts, see nfvportal.common.parts.
     "desired_part": {"index": _count, "count": _count, "text": _text(MAX_FRAME_BYTES)},
-    # The difference from the role's previous desired state on this connection; see nfvportal.common.parts.
+    # The difference from the role's previous desired state, or from the one in the hello; see nfvportal.common.parts.
     "desired_patch": {"role": _text(64), "revision": _count, "patch": object_of},
     "applied": {"role": _text(64), "revision": _count, "ok": flag_of, "error": _text_or_null},
     "event": {
@@ -143,17 +153,19 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
     # Send fast samples of one object for some time.
     "lease": {"role": _text(64), "key": _text(128), "duration_s": _number},
     "ping": {"at_s": _number},
-    "pong": {"at_s": _number},
+    # Until the next pong, an agent pings only every ``heartbeat_s``, and with ``is_overloaded`` holds summaries back.
+    "pong": {"at_s": _number, "heartbeat_s": _number, "is_overloaded": flag_of},
 }
 FROM_AGENT: Final = frozenset({"hello", "applied", "event", "samples", "summary", "answer", "ping", "pong"})
 FROM_PORTAL: Final = frozenset(
     {"welcome", "refused", "desired", "desired_part", "ack", "update", "retry", "ask", "ping", "pong"}
-    | {"desired_patch", "summary_ack", "lease"}
+    | {"desired_patch", "summary_ack", "lease", "resumed"}
 )
 # ``held``: roles whose desired state the agent kept from before; ``at_s``: its clock. Since protocol 2.
 OPTIONAL: Final[Mapping[str, frozenset[str]]] = {
     "hello": frozenset({"held", "at_s"}),
     "welcome": frozenset({SUMMARIES, "spread_s"}),
+    "pong": frozenset({"heartbeat_s", "is_overloaded"}),
 }
 
 
@@ -164,7 +176,7 @@ def encode(frame: Mapping[str, object]) -> str:
         InvalidInputError: the frame is larger than ``MAX_FRAME_BYTES`` or holds what JSON cannot.
     """
     try:
-        text = json.dumps(frame, separators=(",", ":"), allow_nan=False)
+        text = _ENCODER.encode(frame)
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidInputError("frame", f"must be JSON: {error}") from error
     if len(text) > MAX_FRAME_BYTES:

@@ -1,1 +1,1 @@
-"""What runs in the web processes and the workers."""
+"""What runs in the web and fleet processes and the workers."""

@@ -16,7 +16,7 @@ from pathlib import Path
 from nfvportal.common.layout import IMPORT_ROOT, SERVER_STATE_DIR
 from nfvportal.plugins.queues import PREFERRED
 from nfvportal.server.children import ProcessSpec
-from nfvportal.server.processes import beat_spec, worker_specs
+from nfvportal.server.processes import beat_spec, fleet_count, worker_specs
 
 USER = "nfvportal"
 UNITS = Path("/etc/systemd/system")
@@ -25,15 +25,20 @@ TLS = Path("/etc/nfvportal/tls")
 # Debian's file lets a worker hold 768 connections; each agent and each open page takes two.
 NGINX_MAIN = Path("/etc/nginx/nginx.conf")
 NGINX_FILES = Path("/etc/nginx/modules-enabled/99-nfvportal.conf")
-CONNECTIONS = re.compile(r"worker_connections\s+768;")
-CONNECTIONS_MAX = 16384
+CONNECTIONS = re.compile(
+    r"worker_connections\s+(768|16384);"
+)  # the second is that of an earlier installation
+CONNECTIONS_MAX = 32768
 # One after the other is replaced by an update; the proxy goes on to the next where nobody listens.
 WEB_PORTS = (8001, 8002)
+# At least two, so that one serves the agents while an update replaces the other.
+FLEET_UNITS = tuple(f"nfvportal-fleet@{number}.service" for number in range(1, max(fleet_count(), 2) + 1))
 TARGET = "nfvportal.target"
 CERTIFICATE_DAYS = 3650
 BYTECODE_CACHE = f"PYTHONPYCACHEPREFIX={SERVER_STATE_DIR}/pycache"
-# It sends its agents to the other one for up to 10 s. Whatever it answers longer than that, browsers ask again.
+# It sends its websockets to the other one for up to 10 s. Whatever it answers longer than that, browsers ask again.
 WEB_STOPS_WITHIN_S = 16
+PREFERRED_WEIGHT = "CPUWeight=1000\n"
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,13 +76,20 @@ def files_of(server: Server) -> dict[Path, str]:
     names = [f"nfvportal-{spec.name}.service" for spec in specs]
     names += [f"nfvportal-web@{port}.service" for port in server.web_ports]
     return {
-        UNITS / TARGET: _target(names),
+        UNITS / TARGET: _target([*names, *FLEET_UNITS]),
         UNITS / "nfvportal-web@.service": _service(
             server,
-            "nfvportal: pages, REST and websockets",
+            "nfvportal: pages, REST and the live stream",
             [server.python, "-m", "nfvportal.server.web", "--port", "%i"],
             WEB_STOPS_WITHIN_S,
         ),
+        UNITS / "nfvportal-fleet@.service": _service(
+            server,
+            "nfvportal: agents",
+            [server.python, "-m", "nfvportal.server.fleet", "%i", "--relieved"],
+            WEB_STOPS_WITHIN_S,
+        )
+        + PREFERRED_WEIGHT,
         **{UNITS / f"nfvportal-{spec.name}.service": _service_of(server, spec) for spec in specs},
         NGINX: proxy_site(server),
         NGINX_FILES: f"worker_rlimit_nofile {2 * CONNECTIONS_MAX};\n",
@@ -97,7 +109,7 @@ WantedBy=multi-user.target
 def _service_of(server: Server, spec: ProcessSpec) -> str:
     # The journal keeps for weeks what a log file keeps for a start: no line per task.
     argv = [server.python, *("WARNING" if word == "INFO" else word for word in spec.argv[1:])]
-    weight = "CPUWeight=1000\n" if spec.name == PREFERRED else ""
+    weight = PREFERRED_WEIGHT if spec.name == PREFERRED else ""
     return _service(server, f"nfvportal: {spec.name}", argv, spec.stop_within_s) + weight
 
 

@@ -38,11 +38,11 @@ def tcp_listen(host: str, port: int) -> socket.socket:
     return listening
 
 
-def unix_listen(path: Path) -> socket.socket:
+def unix_listen(path: Path, kind: socket.SocketKind = socket.SOCK_STREAM) -> socket.socket:
     """Listen on a Unix socket that only this user can reach; a file left by a killed portal is replaced."""
     with contextlib.suppress(FileNotFoundError):
         path.unlink()
-    listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    listening = socket.socket(socket.AF_UNIX, kind)
     listening.bind(os.fspath(path))
     path.chmod(0o600)
     listening.listen(BACKLOG)

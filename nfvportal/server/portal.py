@@ -16,12 +16,14 @@ from nfvportal.environment.paths import Paths
 from nfvportal.plugins.registry import registry
 from nfvportal.server.children import Child
 from nfvportal.server.errors import SuperviseError
+from nfvportal.server.handover import socket_paths
 from nfvportal.server.keys import keys_ensure
 from nfvportal.server.listeners import local_addresses, tcp_listen, unix_listen
 from nfvportal.server.locks import supervisor_lock
 from nfvportal.server.postgres import Postgres, postgres_plan
 from nfvportal.server.processes import (
     beat_spec,
+    fleet_specs,
     lab_spec,
     postgres_spec,
     valkey_spec,
@@ -137,7 +139,8 @@ class Portal:
         finally:
             for listening in self._sockets:
                 listening.close()
-            for path in (self.paths.instance, self.paths.web_socket, self.paths.lab_socket):
+            fleet_sockets = socket_paths(self.paths.run)
+            for path in (self.paths.instance, self.paths.web_socket, self.paths.lab_socket, *fleet_sockets):
                 path.unlink(missing_ok=True)
             # The lock file stays: removing it would let two waiting supervisors hold two different files.
             os.ftruncate(lock_fd, 0)
@@ -155,12 +158,13 @@ class Portal:
             servers.append(start(valkey_spec(valkey_find(self._given_env), self.paths, env)))
         gate_reader, gate_writer = os.pipe()
         try:
-            # One process loads the portal while the servers start, for all; web and beat wait for the gate.
+            # One process loads the portal while the servers start, for all; all but the workers wait for the gate.
             demo = ["--demo"] if self.options.demo else []
             command = [sys.executable, "-m", "nfvportal.server.prepare", "--progress", *demo]
             fds = tuple(listening.fileno() for listening in self._sockets)
             web = web_spec(env, IMPORT_ROOT, fds, gate_reader, self.paths.web_socket)
-            specs = [web, *worker_specs(env, IMPORT_ROOT), beat_spec(env, IMPORT_ROOT, gate_reader)]
+            fleet = fleet_specs(env, IMPORT_ROOT, gate_reader)
+            specs = [web, *fleet, *worker_specs(env, IMPORT_ROOT), beat_spec(env, IMPORT_ROOT, gate_reader)]
             prepare, early = self.supervisor.begin_copies("prepare", command, env, IMPORT_ROOT, specs)
             if postgres is not None:
                 servers.append(self._start_postgres(postgres))

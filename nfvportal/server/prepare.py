@@ -24,6 +24,7 @@ from nfvportal.server.progress import Progress
 
 ADMIN_NAME = "admin"
 SERVERS_WITHIN_S = 180
+COMPUTED_BEFORE_START = 500  # devices
 
 
 def admin_ensure(unseen: Path) -> str | None:
@@ -71,11 +72,16 @@ def seed() -> None:
     call_command("seed", demo=True, verbosity=0, skip_checks=True)
 
 
-def reconcile() -> None:
-    """Compute every device's desired state with this version, before its web processes accept an agent."""
+def reconcile(*, is_portal_down: bool) -> None:
+    """Compute every device's desired state with this version. A large portal that is down leaves it to its workers."""
+    from nfvportal.portal.fleet.tasks import reconcile_after
     from nfvportal.portal.inventory.desired_states import devices_reconcile
+    from nfvportal.portal.inventory.models import Device
 
-    devices_reconcile()
+    if is_portal_down and Device.objects.count() > COMPUTED_BEFORE_START:
+        reconcile_after.apply_async([0], queue="control")
+    else:
+        devices_reconcile()
 
 
 def wait_for_servers() -> None:
@@ -150,7 +156,7 @@ def main() -> None:
                 timed("demo inventory", seed)
     except (SuperviseError, KeyMismatchError, CommandError) as error:
         sys.exit(str(error))
-    timed("desired states", reconcile)
+    timed("desired states", lambda: reconcile(is_portal_down=bool(options.copies)))
     with os.fdopen(report_fd, "w") as out:
         json.dump(report, out)
 

@@ -16,6 +16,8 @@ from nfvportal.server.valkey import valkey_answers, valkey_argv
 
 LAB_NOT_POSSIBLE = 78
 HTTP_TIMEOUT_S = 5
+# Each takes up to seven of the 100 connections that Debian's PostgreSQL allows.
+MAX_FLEET_PROCESSES = 4
 
 
 def _says(text: str) -> Callable[[Child], bool]:
@@ -67,6 +69,28 @@ def web_spec(
         stop_within_s=6,
         cwd=cwd,
     )
+
+
+def fleet_count() -> int:
+    """Return how many fleet processes this machine runs: one for every two cores."""
+    return min(max(len(os.sched_getaffinity(0)) // 2, 1), MAX_FLEET_PROCESSES)
+
+
+def fleet_specs(env: Mapping[str, str], cwd: Path, gate_fd: int) -> list[ProcessSpec]:
+    """Return the processes that serve the agents."""
+    return [
+        ProcessSpec(
+            name=f"fleet-{number}",
+            argv=(sys.executable, "-m", "nfvportal.server.fleet", str(number), "--gate-fd", str(gate_fd)),
+            env=env,
+            is_ready=_says("fleet ready"),
+            pass_fds=(gate_fd,),
+            ready_within_s=300,  # the gate opens when the database is prepared
+            stop_within_s=6,
+            cwd=cwd,
+        )
+        for number in range(1, fleet_count() + 1)
+    ]
 
 
 def web_lives(socket_path: Path) -> bool:

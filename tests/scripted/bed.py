@@ -90,7 +90,7 @@ class ScriptedBed:
             for gateway in self._gateways():
                 gateway.step(since_s)
             if self._is_portal_up:
-                sessions.sessions_seen([connection.id for connection in self._connections()])
+                sessions.sessions_seen({each.id: each.device.pk for each in self._connections()})
                 self._workers.schedule(since_s)
             self.settle()
 

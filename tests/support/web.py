@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import socket
 from collections.abc import AsyncIterator, Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import ParamSpec, TypeVar
 
@@ -13,12 +13,17 @@ from channels.auth import AuthMiddlewareStack
 from channels.db import DatabaseSyncToAsync
 from channels.layers import get_channel_layer
 from channels.routing import ProtocolTypeRouter, URLRouter
+from django.conf import settings
 from django.contrib.auth.models import Group, User
 from django.core.asgi import get_asgi_application
 from django.db import connections
+from django.test import override_settings
 
-from nfvportal.server.web import WEBSOCKET_MAX_BYTES
-from nfvportal.server.websocket_protocol import SharedFrameProtocol
+from nfvportal.server.fleet import FleetServer
+from nfvportal.server.handover import socket_path
+from nfvportal.server.listeners import unix_listen
+from nfvportal.server.serving import config_make
+from nfvportal.server.websocket_protocol import AgentProtocol, WebProtocol
 from tests.support.waiting import eventually as eventually
 
 P = ParamSpec("P")
@@ -45,6 +50,10 @@ class _Server(uvicorn.Server):
         yield
 
 
+class _FleetServer(_Server, FleetServer):
+    pass
+
+
 @contextlib.asynccontextmanager
 async def web_serve(directory: Path) -> AsyncIterator[WebServer]:
     """Serve websockets and pages until the block ends."""
@@ -61,22 +70,18 @@ async def web_serve(directory: Path) -> AsyncIterator[WebServer]:
     listening_unix.bind(str(unix_path))
     listening_tcp = socket.create_server(("127.0.0.1", 0))
     port = listening_tcp.getsockname()[1]
-    config = uvicorn.Config(
-        application,
-        lifespan="off",
-        log_level="warning",
-        timeout_graceful_shutdown=1,
-        ws_max_size=WEBSOCKET_MAX_BYTES,
-        ws=SharedFrameProtocol,
-        ws_per_message_deflate=False,
-    )
-    server = _Server(config)
-    serving = asyncio.create_task(server.serve(sockets=[listening_unix, listening_tcp]))
-    await eventually(lambda: server.started)
+    intake = unix_listen(socket_path(directory, 1), socket.SOCK_SEQPACKET)
+    web = _Server(config_make(application, WebProtocol))
+    fleet = _FleetServer(config_make(application, AgentProtocol), intake)
+    serving = asyncio.gather(web.serve(sockets=[listening_unix, listening_tcp]), fleet.serve(sockets=[]))
+    for server in (web, fleet):
+        server.config.timeout_graceful_shutdown = 1
+    await eventually(lambda: web.started and fleet.started)
     try:
-        yield WebServer(unix_path, f"ws://127.0.0.1:{port}")
+        with override_settings(PATHS=replace(settings.PATHS, run=directory)):
+            yield WebServer(unix_path, f"ws://127.0.0.1:{port}")
     finally:
-        server.should_exit = True
+        web.should_exit = fleet.should_exit = True
         await serving
         await hub_close()
         layer = get_channel_layer()

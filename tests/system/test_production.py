@@ -1,4 +1,4 @@
-"""An installed portal as its units start it: two web processes behind nginx with TLS, replaced while they serve."""
+"""An installed portal as its units start it: web and fleet processes behind nginx, replaced while they serve."""
 
 import contextlib
 import json
@@ -17,6 +17,7 @@ import pytest
 
 from nfvportal.server import installation
 from nfvportal.server.check import RoundTrip
+from nfvportal.server.handover import socket_path
 from nfvportal.server.installation import NGINX, TLS, UNITS, WEB_PORTS, Server, files_of
 from nfvportal.server.setup import tool_path
 from nfvportal.server.tether import tether
@@ -28,6 +29,7 @@ from tests.support.examples import examples
 from tests.support.waiting import PATIENCE_S, wait_until
 
 FILES = files_of(Server("localhost", {"/api/v1/mptcp/captures/": 10**9}))
+FLEET_NUMBERS = (1, 2)
 NGINX_PROGRAM = shutil.which("nginx", path=tool_path())
 NGINX_CONF = """
 daemon off; pid {folder}/nginx.pid; error_log stderr; worker_rlimit_nofile 10000;
@@ -61,27 +63,37 @@ class Machine:
         self.portal = portal
         self.folder = folder
         self.ports = {str(port): _free_port() for port in (80, 443, *WEB_PORTS)}
+        self.fleets = {number: self.start_fleet(number) for number in FLEET_NUMBERS}
         self.webs = {port: self.start_web(port) for port in WEB_PORTS}
         self.url = f"https://localhost:{self.ports['443']}"
 
-    def start_web(self, port: int) -> "subprocess.Popen[bytes]":
-        """Start a web process by its unit's command, and wait until it serves."""
-        unit = FILES[UNITS / "nfvportal-web@.service"]
-        (line,) = [line for line in unit.splitlines() if line.startswith("ExecStart=")]
-        command = shlex.split(line.removeprefix("ExecStart=").replace("%i", str(self.ports[str(port)])))
+    def start_unit(self, name, instance):
+        """Start a process by its unit's command."""
+        (line,) = [line for line in FILES[UNITS / name].splitlines() if line.startswith("ExecStart=")]
+        command = shlex.split(line.removeprefix("ExecStart=").replace("%i", str(instance)))
         command[0] = sys.executable  # of this checkout, wherever its environment lies
-        process = subprocess.Popen(
+        return subprocess.Popen(
             command, cwd=CHECKOUT, env=self.portal.environment, preexec_fn=tether(signal.SIGKILL)
         )
+
+    def start_web(self, port: int) -> "subprocess.Popen[bytes]":
+        process = self.start_unit("nfvportal-web@.service", self.ports[str(port)])
         wait_until(lambda: _listens(self.ports[str(port)]), "a web process serves")
         return process
 
-    def replace_webs(self) -> None:
+    def start_fleet(self, number):
+        """The first takes the socket of the one that came with the database."""
+        (path := socket_path(self.portal.paths.run, number)).unlink(missing_ok=True)
+        process = self.start_unit("nfvportal-fleet@.service", number)
+        wait_until(path.exists, "a fleet process listens")
+        return process
+
+    def replace(self, processes, start) -> None:
         """Do what an update does: one after the other."""
-        for port in WEB_PORTS:
-            self.webs[port].terminate()
-            self.webs[port].wait(timeout=PATIENCE_S)
-            self.webs[port] = self.start_web(port)
+        for instance, process in processes.items():
+            process.terminate()
+            process.wait(timeout=PATIENCE_S)
+            processes[instance] = start(instance)
 
     def start_nginx(self) -> "subprocess.Popen[bytes]":
         """Start nginx with the installed site; only ports and folders differ."""
@@ -129,7 +141,7 @@ def machine() -> Iterator[Machine]:
         )  # fmt: skip
         nginx = made.start_nginx()
         yield made
-        for process in (nginx, *made.webs.values()):
+        for process in (nginx, *made.webs.values(), *made.fleets.values()):
             process.terminate()
             process.wait(timeout=PATIENCE_S)
     shutil.rmtree(folder, ignore_errors=True)
@@ -216,17 +228,22 @@ def fleet(machine: Machine) -> Iterator[Fleet]:
     fleet.process.communicate()
 
 
-def test_web_processes_are_replaced_without_a_failed_request_or_a_lost_event(
+def test_processes_are_replaced_without_a_failed_request_or_a_lost_event(
     machine: Machine, fleet: Fleet, operator: RoundTrip
 ) -> None:
     answers: list[int] = []
+    sessions = "SELECT name, session_id FROM inventory_device ORDER BY name"
+    before = machine.portal.ask(sessions)
     with repeating(
         lambda: answers.append(operator.browser.request("GET", "/api/v1/inventory/sites/")[0]), 0.03
     ):
-        machine.replace_webs()
+        machine.replace(machine.webs, machine.start_web)
+        assert machine.portal.ask(sessions) == before
+        machine.replace(machine.fleets, machine.start_fleet)
     assert len(answers) > 10
     assert set(answers) == {200}
     fleet.wait_seen()
+    assert machine.portal.ask(sessions) != before
     fleet.check_events()
 
 

@@ -7,11 +7,12 @@ from pathlib import Path
 
 from nfvportal.server.janitor import live_groups
 from nfvportal.server.locks import supervisor_pid
-from nfvportal.server.processes import web_lives
+from nfvportal.server.processes import fleet_count, web_lives
 from tests.bed.portal import WholePortal, portal_environment, portal_folder
 
 WORKERS = {"worker-control", "worker-engine", "worker-jobs", "worker-notices"}
-ALL_PROCESSES = {"postgres", "valkey", "web", "beat"} | WORKERS
+FLEET = {f"fleet-{number + 1}" for number in range(fleet_count())}
+ALL_PROCESSES = {"postgres", "valkey", "web", "beat"} | WORKERS | FLEET
 
 
 def groups_of(portal: WholePortal) -> set[int]:

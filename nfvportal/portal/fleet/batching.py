@@ -1,4 +1,4 @@
-"""Joins the database work of all agent sessions of a web process: one transaction for many devices."""
+"""Joins the database work of all agent sessions of a fleet process: one transaction for many devices."""
 
 import asyncio
 import logging

@@ -59,7 +59,7 @@ from nfvportal.portal.inventory.kernel_needs import kernel_report
 logger = logging.getLogger(__name__)
 
 TICK_S: Final = 1.0
-# A restarting agent or web process is back within a second: that is no outage.
+# A restarting agent or fleet process is back within a second: that is no outage.
 OFFLINE_GRACE_S: Final = 1.0
 # Few enough that whoever is let in is done long before agents give up, so that no greeting is for nothing; enough that
 # some may be slow to say hello. The others wait at the door, which costs nothing: to be sent away and come again costs
@@ -80,7 +80,7 @@ IGNORED = Counter("nfvportal_agent_frames_ignored", "Valid frames ignored becaus
 _identities = Batcher(sessions.devices_identify)
 _refreshes = Batcher(sessions.sessions_refresh)
 _gone = Batcher(sessions.devices_gone)
-_online = Batcher[tuple[int, str, GoOnline], None](sessions.devices_online)
+_online = Batcher(sessions.devices_online)
 _applied = Batcher[tuple[int, wire.Frame], None](desired_states_applied)
 _interfaces = Batcher[tuple[int, dict[str, list[Any]]], None](interface_reports_store, pause_s=0.5)
 _events = Batcher[sessions.Delivery, None](sessions.agent_events_store)
@@ -187,13 +187,16 @@ class AgentConsumer(AsyncWebsocketConsumer):
         spread_s = self._device.fleet_size // ADMITTED_PER_S if self._device else 0
         if self._device and self._device.is_hub:  # it waits behind no other
             spread_s, self._events = 0, FrameQueue(partial(self._commit, _hub_events, "ack"), self._send_away)
-        self._session = Session(self._device.identity if self._device else None, time.monotonic(), spread_s)
+        identity = self._device.identity if self._device else None
+        self._session = Session(identity, time.monotonic(), spread_s, self._fleet.pace)
         if self._device is not None:
             self._clock = DeviceClock(self._device.clock_offset_s)
             await self._greet_alone(self._device.pk)
             if self._device.identity.is_former:  # it may take its time to undo what it was told
                 await self._greeting.aclose()
         await self._carry_out(self._session.start())
+        extension: Any = {"type": wire.ANSWER_PINGS, "function": self._answer_ping}
+        await self.base_send(extension)
         self._ticker = asyncio.create_task(self._tick())
 
     async def _admit(self, within_s: float, *, sends_pings: bool = False) -> bool:
@@ -234,6 +237,16 @@ class AgentConsumer(AsyncWebsocketConsumer):
             self._is_answering = False
             self._session.answered(time.monotonic())
 
+    def _answer_ping(self, at_s: float) -> str | None:
+        """Do for a heartbeat what ``receive`` would, unless it has to wait for its turn."""
+        if self._is_answering or not self.is_welcomed:
+            return None
+        FRAMES.inc()
+        self._was_heard = True
+        if self._clock.showed(at_s, time.time()):
+            self._fleet.spawn(in_database(sessions.clock_note, self.device_id, self._clock.offset_s))
+        return wire.encode(self._session.pinged(at_s, time.monotonic()))
+
     async def disconnect(self, code: int) -> None:
         """Mark the device offline, unless it is back at once."""
         self._session.closed()
@@ -245,6 +258,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
             if not self._fleet.is_crowded:
                 break
             await asyncio.sleep(1)
+        if self._fleet.has_starved:  # the sweep finds it if it does not return
+            return
         if await _gone.submit((self._device.pk, self._session_id)):
             logger.info("agent of %s disconnected (%s)", self._name, code)
 
@@ -300,11 +315,14 @@ class AgentConsumer(AsyncWebsocketConsumer):
     async def _tick(self) -> None:
         """Notice silence. Who waits for our answer is not silent, however long we take."""
         while self._session.state != SessionState.CLOSED:
-            await asyncio.sleep(max(TICK_S, self._session.until_silent_s(time.monotonic())))
+            wait_s = max(TICK_S, self._session.until_silent_s(time.monotonic()))
+            # A busy process wakes later, and has read only what had arrived by this time.
+            due_s = time.monotonic() + wait_s
+            await asyncio.sleep(wait_s)
             if self._is_answering:
                 continue
             try:
-                await self._carry_out(self._session.tick(time.monotonic()))
+                await self._carry_out(self._session.tick(due_s))
             except (django.db.Error, redis.RedisError, OSError) as error:
                 logger.warning("agent session of %s is delayed: %s", self._name, error)
 
@@ -411,7 +429,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
         assert self._device is not None
         await self._fleet.join(self._session_id, self)
         self._is_online = True
-        await _online.submit((self._device.pk, self._session_id, hello))
+        if await _online.submit((self._device.pk, self._session_id, hello)):
+            await self._send_frame({"type": "resumed"})
         await self._greeting.aclose()
         logger.info("agent of %s connected, version %s", self._name, hello.version)
 

@@ -32,12 +32,16 @@ from nfvportal.portal.inventory.held import is_held
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus, FormerDevice
 from nfvportal.portal.inventory.services import device_authenticate, token_hash
 
-# The sweep only finds devices whose web process died. If its server vanished, an agent needs one beat more than the
+# The sweep only finds devices whose fleet process died. If its server vanished, an agent needs one beat more than the
 # session allows to notice, and then time to reach another server; it must not be reported offline meanwhile.
 RECONNECT_WITHIN_S: Final = 30.0
 OFFLINE_AFTER: Final = timedelta(seconds=(SILENT_BEATS + 1) * HEARTBEAT_S + RECONNECT_WITHIN_S)
-# Set while a web process admits a crowd of agents. Those that wait are not offline.
+# Set while a fleet process admits a crowd of agents, or recovers from starving. Those that wait are not offline.
 ADMITTING: Final = "inventory:admitting"
+FLEET_SIZE: Final = "inventory:fleet_size"
+COUNT_REUSED_FROM: Final = 500
+# With so many agents, a fleet process asks for half as many heartbeats, and the sweep waits twice as long.
+SLOW_HEARTBEAT_FROM: Final = 3000
 _IDENTITY: Final = ("name", "roles", "inherited_roles", "token_hash", "agent_name", "clock_offset_s")
 _OF_SESSION: Final = (
     *("agent_version", "agent_name", "boot_id", "capabilities", "former_boot_id", "last_seen_at"),
@@ -89,15 +93,21 @@ def device_identify(raw_token: str) -> KnownDevice | None:
 
 def devices_identify(raw_tokens: Sequence[str]) -> list[KnownDevice | None]:
     """Do the same for many tokens; the valid ones cost three queries."""
-    rows = Device.objects.filter(token_hash__in=list(map(token_hash, raw_tokens))).only(*_IDENTITY)
-    hubs = set(
-        DesiredState.objects.filter(size_bytes__gte=LARGE_SPEC_BYTES)
-        .order_by()
-        .values_list("device", flat=True)
-    )
-    size = Device.objects.exclude(status=DeviceStatus.UNKNOWN).count()
+    hashes = list(map(token_hash, raw_tokens))
+    rows = list(Device.objects.filter(token_hash__in=hashes).order_by().only(*_IDENTITY))
+    large = DesiredState.objects.filter(device__in=rows, size_bytes__gte=LARGE_SPEC_BYTES)
+    hubs, size = set(large.order_by().values_list("device", flat=True)), _fleet_size()
     known = {row.token_hash: replace(_known(row), fleet_size=size, is_hub=row.pk in hubs) for row in rows}
     return [known.get(token_hash(raw)) or device_identify(raw) for raw in raw_tokens]
+
+
+def _fleet_size() -> int:
+    """Return how many devices have ever connected. A large number is reused, since all of them may be asking."""
+    if (size := cache.get(FLEET_SIZE)) is None:
+        size = Device.objects.exclude(status=DeviceStatus.UNKNOWN).count()
+        if size >= COUNT_REUSED_FROM:
+            cache.set(FLEET_SIZE, size, 10)
+    return int(size)
 
 
 def sessions_refresh(
@@ -116,11 +126,15 @@ def _known(device: Device) -> KnownDevice:
 
 
 @transaction.atomic
-def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> None:
-    """Note that agents are here, each with its device and session ID; an event for those that were not."""
+def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> list[bool]:
+    """Note that agents are here, each with its device and session ID; an event for those that were not.
+
+    Return for each whether it resumes: the portal has all its events, and has taken it for online since.
+    """
     now, events, replaced = timezone.now(), [], []
     restarted = []
     devices = _locked({pk for pk, _, _ in sessions})
+    resumed = _resumed(sessions, devices)
     configured = set(
         DesiredState.objects.filter(device__in=devices, size_bytes__gt=0).values_list("device", "role")
     )
@@ -160,6 +174,24 @@ def devices_online(sessions: Sequence[tuple[int, str, GoOnline]]) -> None:
     transaction.on_commit(
         lambda: agents_tell(list(devices), "agent.replaced", sessions=replaced), robust=True
     )
+    return resumed
+
+
+def _resumed(sessions: Sequence[tuple[int, str, GoOnline]], devices: Mapping[int, Device]) -> list[bool]:
+    """The agent's last event proves that the database was not restored to an earlier time."""
+    keys = {
+        session_id: _source_key(pk, hello.boot_id, hello.event_id)
+        for pk, session_id, hello in sessions
+        if hello.event_id is not None
+        and pk in devices
+        and (devices[pk].status, devices[pk].boot_id) == (DeviceStatus.ONLINE, hello.boot_id)
+    }
+    stored = set(Event.objects.filter(source_key__in=keys.values()).values_list("source_key", flat=True))
+    return [keys.get(session_id) in stored for _, session_id, _ in sessions]
+
+
+def _source_key(device_id: int, boot_id: str, event_id: int) -> str:
+    return f"{device_id}:{boot_id}:{event_id}"
 
 
 def _locked(device_ids: set[int]) -> dict[int, Device]:
@@ -183,21 +215,28 @@ def _clone_report(device: Device) -> None:
     )
 
 
-def sessions_seen(session_ids: Sequence[str]) -> set[str]:
-    """Note that these agents still live; return the sessions of which the table says something else."""
+def sessions_seen(sessions: Mapping[str, int]) -> set[str]:
+    """Note that these agents still live; return the sessions of which the table says something else.
+
+    Args:
+        sessions: the device of each.
+    """
     with connection.cursor() as cursor:
         cursor.execute(
             """
-            WITH seen AS (
-                UPDATE inventory_device SET last_seen_at = %(now)s WHERE id IN (
-                    SELECT id FROM inventory_device WHERE session_id = ANY(%(ids)s) AND status = 'online'
-                    FOR NO KEY UPDATE SKIP LOCKED)
+            WITH known AS (
+                SELECT id, session_id FROM unnest(%(devices)s::bigint[], %(ids)s::text[]) AS heard (id, session_id)
+                JOIN inventory_device USING (id, session_id) WHERE status = 'online'
+            ), seen AS (
+                UPDATE inventory_device SET last_seen_at = %(now)s WHERE id = ANY(ARRAY(
+                    SELECT id FROM inventory_device WHERE id = ANY(ARRAY(SELECT id FROM known))
+                    FOR NO KEY UPDATE SKIP LOCKED))
             )
-            SELECT unnest(%(ids)s::text[]) EXCEPT SELECT session_id FROM inventory_device WHERE status = 'online'
+            SELECT session_id FROM known
             """,
-            {"ids": list(session_ids), "now": timezone.now()},
+            {"devices": list(sessions.values()), "ids": list(sessions), "now": timezone.now()},
         )
-        return {session_id for (session_id,) in cursor.fetchall()}
+        return sessions.keys() - {session_id for (session_id,) in cursor.fetchall()}
 
 
 def device_states(device_ids: Sequence[int]) -> dict[int, DeviceState]:
@@ -256,18 +295,19 @@ def devices_gone(sessions: Sequence[tuple[int, str]], reason: str = "connection 
     return [session in gone for session in sessions]
 
 
-def admission_note() -> None:
-    """Note that agents are waiting for their turn to connect."""
-    cache.set(ADMITTING, True, RECONNECT_WITHIN_S)
+def admission_note(duration_s: float) -> None:
+    """Note that agents are waiting for their turn to connect, for at least so long."""
+    cache.set(ADMITTING, True, max(duration_s, RECONNECT_WITHIN_S))
 
 
 def devices_sweep() -> int:
-    """Mark devices offline that were not seen for long (their web process died); return how many.
+    """Mark devices offline that were not seen for long (their fleet process died); return how many.
 
     First they are doubted: after a time in which the database took nothing, all seem silent, and whoever lives is seen
     again before the doubt has lasted.
     """
-    late = timezone.now() - OFFLINE_AFTER / 2
+    offline_after = OFFLINE_AFTER * (2 if _fleet_size() >= SLOW_HEARTBEAT_FROM else 1)
+    late = timezone.now() - offline_after / 2
     online = Device.objects.filter(status=DeviceStatus.ONLINE)
     is_doubted = Q(doubted_at__gt=F("last_seen_at"))
     with transaction.atomic():
@@ -280,7 +320,7 @@ def devices_sweep() -> int:
         )
         if not (sessions := list(silent.values_list("pk", "session_id"))) or cache.get(ADMITTING):
             return 0
-        return sum(devices_gone(sessions, f"no heartbeat for {OFFLINE_AFTER.total_seconds():.0f} s"))
+        return sum(devices_gone(sessions, f"no heartbeat for {offline_after.total_seconds():.0f} s"))
 
 
 def clock_note(device_id: int, offset_s: float) -> None:
@@ -302,7 +342,7 @@ def agent_events_store(deliveries: Sequence[Delivery]) -> None:
             continue
         event = _event_about(name, frame["event"], frame["data"], device_id)
         event.at, event.subject = event_moment(float(frame["at_s"])), event_subject(frame["data"], name)
-        event.source_key = f"{device_id}:{frame['boot_id']}:{frame['id']}"
+        event.source_key = _source_key(device_id, frame["boot_id"], frame["id"])
         events.append(event)
     events_publish(events)
 

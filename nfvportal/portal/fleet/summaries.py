@@ -1,6 +1,6 @@
 """Summaries on their way into history, exactly once.
 
-A web process commits them to an inbox and acknowledges them. A worker stores them and deletes them from the inbox, in
+A fleet process commits them to an inbox and acknowledges them. A worker stores them and deletes them from the inbox, in
 one transaction. While the inbox is full, they wait on the devices.
 """
 

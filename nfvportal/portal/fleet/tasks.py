@@ -13,7 +13,7 @@ from nfvportal.portal.fleet.samples import Batch, samples_ingest
 from nfvportal.portal.fleet.sessions import devices_sweep
 from nfvportal.portal.fleet.summaries import summaries_store
 from nfvportal.portal.fleet.takeovers import standby_alarms_sweep
-from nfvportal.portal.inventory.desired_states import devices_reconcile, marked_reconcile
+from nfvportal.portal.inventory.desired_states import BATCH_SIZE, devices_reconcile, marked_reconcile
 from nfvportal.portal.inventory.models import Device, DeviceMark, QueuedSummary
 from nfvportal.portal.jobs.turns import next_turn
 
@@ -55,6 +55,18 @@ def reconcile_all() -> int:
         return 0
     ids = Device.objects.order_by().values_list("pk", flat=True)
     return devices_reconcile(next_turn("inventory.reconcile_all", ids, DEVICES_PER_RUN))
+
+
+@shared_task(name="inventory.reconcile_after")
+def reconcile_after(device_id: int) -> None:
+    """Compute the desired states of all devices with a higher ID, a batch at a time, with pauses for other work."""
+    if not is_storm():
+        later = Device.objects.filter(pk__gt=device_id).order_by("pk").values_list("pk", flat=True)
+        if not (ids := list(later[:BATCH_SIZE])):
+            return
+        devices_reconcile(ids)
+        device_id = ids[-1]
+    reconcile_after.apply_async([device_id], queue="control", countdown=1)
 
 
 @shared_task(name="inventory.ingest")

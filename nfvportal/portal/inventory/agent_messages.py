@@ -18,7 +18,7 @@ from nfvportal.portal.runtime.health.heartbeats import valkey
 
 logger = logging.getLogger(__name__)
 ANSWER_WITHIN_S: Final = 10
-# Each web process listens to this group of the channel layer, and passes messages to its sessions.
+# Each fleet process listens to this group of the channel layer, and passes messages to its sessions.
 AGENTS_GROUP: Final = "agents"
 
 

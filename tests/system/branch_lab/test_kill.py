@@ -50,7 +50,7 @@ def test_killed_worker_loses_no_job(branch: BranchLab, worker: str) -> None:
     assert all(link["fault"] is None for link in branch.lab.status()["links"])
 
 
-@pytest.mark.parametrize("part", ["postgres", "valkey", "web"])
+@pytest.mark.parametrize("part", ["postgres", "valkey", "web", "fleet-1"])
 @pytest.mark.long
 def test_the_gateways_act_alone_and_no_job_or_failover_is_lost(branch: BranchLab, part: str) -> None:
     branch.wait_traffic()
@@ -94,7 +94,10 @@ def test_killed_agent_converges_during_a_black_hole(branch: BranchLab) -> None:
 
 
 @pytest.mark.parametrize(
-    "name", repetitions(["postgres", "web"], long=["postgres", "valkey", "web", "worker-control", "beat"])
+    "name",
+    repetitions(
+        ["postgres", "fleet-1"], long=["postgres", "valkey", "web", "fleet-1", "worker-control", "beat"]
+    ),
 )
 @pytest.mark.long
 def test_a_stopped_part_goes_on_and_nothing_is_lost(branch: BranchLab, name: str) -> None:

@@ -26,19 +26,23 @@ closed     anything                            closed      nothing
 """
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Any, Final, Literal
 
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.parts import patch_of, spec_text, split_frame
+from nfvportal.common.parts import UNCHANGED, patch_of, spec_digest, spec_text, split_frame
 from nfvportal.common.wire import Frame
 
 HEARTBEAT_S: Final = 5.0
 HELLO_WITHIN_S: Final = 5.0
 SILENT_BEATS: Final = 3
+# What pongs ask of agents: of very many, and while the portal is overloaded.
+Pace = Mapping[str, float | bool]
+LARGE_FLEET_PACE: Final[Pace] = {"heartbeat_s": 10}
+OVERLOADED_PACE: Final[Pace] = {"heartbeat_s": 20, "is_overloaded": True}
 MAX_OPEN_QUESTIONS: Final = 64
 PATCHED_FROM_BYTES: Final = 8192
 SILENT_CLOSE: Final = 4408
@@ -120,6 +124,7 @@ class GoOnline:
     """The device is here: note what its agent said of itself.
 
     ``held`` are the roles of which it has a desired state from before: those that went meanwhile must be withdrawn.
+    ``event_id`` is its last event that was acknowledged, if it can resume.
     """
 
     version: str
@@ -127,6 +132,7 @@ class GoOnline:
     capabilities: dict[str, Any]
     agent_name: str
     held: tuple[str, ...] = ()
+    event_id: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -252,9 +258,19 @@ class Session:
         identity: whose token came with the connection; ``None`` when it is nobody's.
         now_s: the time of the connection, of any steady clock.
         spread_s: for the welcome.
+        pace: returns what to ask of an agent that can slow down.
     """
 
-    def __init__(self, identity: Identity | None, now_s: float, spread_s: float = 0.0) -> None:
+    def __init__(
+        self,
+        identity: Identity | None,
+        now_s: float,
+        spread_s: float = 0.0,
+        pace: Callable[[], Pace] = dict,
+    ) -> None:
+        self._pace, self._can_slow_down = pace, False
+        self._heartbeat_s = HEARTBEAT_S
+        self._digests: dict[str, object] = {}  # by role, of the specs that the agent came with
         self._spread_s = spread_s
         self._identity = identity
         self._state = SessionState.GREETING
@@ -293,7 +309,14 @@ class Session:
             return self._refuse("malformed", str(error))
         if self._state == SessionState.GREETING:
             return self._greet(frame, now_s)
-        return self._seen(now_s) + self._handle(frame)
+        return self._seen(now_s) + self._handle(frame, now_s)
+
+    def pinged(self, at_s: float, now_s: float) -> Frame:
+        """Take a heartbeat of an open session, and return the answer."""
+        self._heard_at_s = now_s
+        pace = self._pace() if self._can_slow_down else {}
+        self._heartbeat_s = pace.get("heartbeat_s", HEARTBEAT_S)
+        return {"type": "pong", "at_s": at_s, **pace}
 
     def answered(self, now_s: float) -> None:
         """Note that what was received is dealt with: the agent had no chance to be heard meanwhile."""
@@ -301,16 +324,17 @@ class Session:
 
     def until_silent_s(self, now_s: float) -> float:
         """Return how long ``tick`` certainly has nothing to do."""
-        return (
-            self._heard_at_s + SILENT_BEATS * HEARTBEAT_S - now_s if self._state == SessionState.OPEN else 0.0
-        )
+        if self._state != SessionState.OPEN:
+            return 0.0
+        # At most the usual limit, because the next pong may end a slower heartbeat.
+        return min(self._heard_at_s + SILENT_BEATS * self._heartbeat_s - now_s, SILENT_BEATS * HEARTBEAT_S)
 
     def tick(self, now_s: float) -> tuple[Action, ...]:
         """Notice silence. Call about once a second."""
         silent_s = now_s - self._heard_at_s
         if self._state == SessionState.GREETING and silent_s > HELLO_WITHIN_S:
             return self._refuse("malformed", f"no hello received within {HELLO_WITHIN_S:g} s")
-        if self._state == SessionState.OPEN and silent_s > SILENT_BEATS * HEARTBEAT_S:
+        if self._state == SessionState.OPEN and silent_s > SILENT_BEATS * self._heartbeat_s:
             self._state = SessionState.CLOSED
             return (Close(SILENT_CLOSE, f"no heartbeat for {silent_s:.0f} s"),)
         return ()
@@ -329,17 +353,15 @@ class Session:
         return tuple(Send(part) for frame in frames for part in split_frame(frame))
 
     def _desired_frame(self, role: str, revision: int, spec: dict[str, Any] | None) -> Frame:
-        before = self._large_specs.pop(role, None)
+        before, digest = self._large_specs.pop(role, None), self._digests.pop(role, None)
+        frame = {"role": role, "revision": revision}
         if self._has_summaries and spec and (before or len(spec_text(spec)) >= PATCHED_FROM_BYTES):
             self._large_specs[role] = spec
             if before:
-                return {
-                    "type": "desired_patch",
-                    "role": role,
-                    "revision": revision,
-                    "patch": patch_of(before, spec),
-                }
-        return {"type": "desired", "role": role, "revision": revision, "spec": spec}
+                return {"type": "desired_patch", **frame, "patch": patch_of(before, spec)}
+        if spec and digest and digest == spec_digest(spec):
+            return {"type": "desired_patch", **frame, "patch": UNCHANGED}
+        return {"type": "desired", **frame, "spec": spec}
 
     def lease(self, role: str, key: str, duration_s: float) -> tuple[Action, ...]:
         """Ask for fast samples. An older agent always sends them."""
@@ -399,20 +421,25 @@ class Session:
             self._undoing = set(frame.get("held", ()))
             withdrawals = self.desired([(role, WITHDRAWAL, None) for role in sorted(self._undoing)])
             return (welcome, *withdrawals) if withdrawals else self._refuse("unknown_device", DELETED)
-        online = GoOnline(
-            frame["version"],
-            frame["boot_id"],
-            frame["capabilities"],
-            frame["device"],
-            tuple(frame.get("held", ())),
-        )
+        capabilities = dict(frame["capabilities"])
+        event_id = self._resume(capabilities.pop(wire.RESUME, None))
+        held = tuple(frame.get("held", ()))
+        online = GoOnline(frame["version"], frame["boot_id"], capabilities, frame["device"], held, event_id)
         clock = (ClockSeen(frame["at_s"]),) if "at_s" in frame else ()
         return (*clock, online, welcome, LoadDesired())
 
-    def _handle(self, frame: Frame) -> tuple[Action, ...]:
+    def _resume(self, offer: object) -> int | None:
+        """Take what the agent has from earlier connections; return its last acknowledged event."""
+        match offer:
+            case {"digests": dict(digests), "event_id": int(event_id)}:
+                self._can_slow_down, self._digests = True, digests
+                return event_id
+        return None
+
+    def _handle(self, frame: Frame, now_s: float) -> tuple[Action, ...]:
         kind = frame["type"]
         if kind == "ping":
-            return (ClockSeen(frame["at_s"]), Send({"type": "pong", "at_s": frame["at_s"]}))
+            return (ClockSeen(frame["at_s"]), Send(self.pinged(frame["at_s"], now_s)))
         if kind == "pong":
             return ()
         if kind == "hello":

@@ -9,7 +9,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.request import ProxyHandler, build_opener
@@ -22,10 +23,12 @@ from nfvportal.common.layout import IMPORT_ROOT, SERVER_STATE_DIR
 from nfvportal.environment.configuration import read_settings_file
 from nfvportal.environment.paths import Paths
 from nfvportal.plugins.registry import registry
+from nfvportal.server.handover import socket_path
 from nfvportal.server.installation import (
     BYTECODE_CACHE,
     CONNECTIONS,
     CONNECTIONS_MAX,
+    FLEET_UNITS,
     NGINX,
     NGINX_MAIN,
     TARGET,
@@ -46,6 +49,16 @@ PLACES = {
 # A busy machine may need minutes; a process that cannot start is not waited for.
 WEB_READY_WITHIN_S = 600
 RESTARTS_MAX = 3
+
+
+def _web_lives(port: int) -> None:
+    build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{port}/livez", timeout=5).close()
+
+
+def _fleet_listens(number: int) -> None:
+    run = Paths.from_env({"NFV_STATE_DIR": str(SERVER_STATE_DIR)}).run
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as probe:
+        probe.connect(str(socket_path(run, number)))
 
 
 class Command(BaseCommand):
@@ -172,7 +185,7 @@ class Command(BaseCommand):
         return password
 
     def _start(self) -> None:
-        """Start or replace the processes; web processes one by one, so that one always answers.
+        """Start or replace the processes; fleet and web processes one by one, so that one always answers.
 
         Workers come first: they throw away tasks whose names they do not know, and the others would send new ones.
         """
@@ -183,22 +196,26 @@ class Command(BaseCommand):
         self._run("systemctl", "enable", "--now", TARGET)
         self._run("systemctl", "restart", "nfvportal-worker-*")
         self._run("systemctl", "restart", "nfvportal-beat")
+        for number, unit in enumerate(FLEET_UNITS, 1):
+            self._run("systemctl", "restart", unit)
+            self._wait_for(unit, partial(_fleet_listens, number))
         for port in WEB_PORTS:
-            self._run("systemctl", "restart", f"nfvportal-web@{port}.service")
-            self._wait_for_web(port)
+            unit = f"nfvportal-web@{port}.service"
+            self._run("systemctl", "restart", unit)
+            self._wait_for(unit, partial(_web_lives, port))
         self._run("nginx", "-t")
         self._run("systemctl", "reload-or-restart", "nginx")
 
-    def _wait_for_web(self, port: int) -> None:
-        directly = build_opener(ProxyHandler({}))
+    def _wait_for(self, unit: str, probe: Callable[[], None]) -> None:
+        """Wait until a unit's probe raises no ``OSError``."""
         deadline_s = time.monotonic() + WEB_READY_WITHIN_S
-        restarts = "systemctl", "show", "--property=NRestarts", "--value", f"nfvportal-web@{port}.service"
+        restarts = "systemctl", "show", "--property=NRestarts", "--value", unit
         while time.monotonic() < deadline_s and int(self._run(*restarts)) < RESTARTS_MAX:
             with contextlib.suppress(OSError):
-                directly.open(f"http://127.0.0.1:{port}/livez", timeout=5).close()
+                probe()
                 return
             time.sleep(0.5)
-        raise CommandError(f"No response on port {port}. See journalctl -u nfvportal-web@{port}.")
+        raise CommandError(f"{unit} does not respond. See journalctl -u {unit}.")
 
     def _write(self, path: Path, text: str) -> None:
         if path.exists() and path.read_text() == text:

@@ -1,16 +1,20 @@
-"""A real agent and web process: summaries after an outage, patches, leases and the queue for admission."""
+"""A real agent and portal: summaries after an outage, patches, leases, resumption, admission and overload."""
 # ruff: noqa: F401, F811  # fixtures
 
 import asyncio
 import json
+import time
 
 import pytest
+from django.core.cache import cache
+from django.utils import timezone
 
 from nfvportal.agent.connection import Connection
 from nfvportal.agent.spool import Spool
-from nfvportal.portal.fleet import consumers
+from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet import consumers, fleet, sessions
 from nfvportal.portal.fleet.leases import lease_request
-from nfvportal.portal.inventory.models import QueuedSummary
+from nfvportal.portal.inventory.models import Device, QueuedSummary
 from tests.support.web import eventually, in_database
 from tests.unit.nfvportal.fleet.served_agent import (
     _applied,
@@ -84,3 +88,114 @@ async def test_a_large_headquarters_skips_the_queue(server, token, tmp_path, mon
         await _applied(1)
         await eventually(lambda: agent._outbox.pending_count == 0)
         assert not agent._connection.is_queued
+
+
+@pytest.fixture
+def received(monkeypatch):
+    """The frames that the agent gets after a welcome."""
+    frames, handle = [], Connection._handle
+    monkeypatch.setattr(Connection, "_handle", lambda own, frame: frames.append(frame) or handle(own, frame))
+    return frames
+
+
+async def test_a_new_connection_repeats_only_what_the_other_end_lacks(
+    server, token, tmp_path, monkeypatch, received
+):
+    monkeypatch.setattr(consumers, "OFFLINE_GRACE_S", 600)
+    states = Event.objects.filter(type="test.echo.state")
+
+    async def reconnect(meanwhile=lambda: None):
+        """Return the frame of the desired state, and whether the agent has reported its state again."""
+        await eventually(lambda: agent._outbox.pending_count == 0)
+        await in_database(meanwhile)
+        count = await in_database(states.count)
+        received.clear()
+        agent._connection._socket.transport.abort()
+        await eventually(lambda: any("revision" in frame for frame in received))
+        await eventually(lambda: agent._outbox.pending_count == 0)
+        (desired,) = (frame for frame in received if "revision" in frame)
+        return desired, await in_database(states.count) > count
+
+    await in_database(lambda: _want({"b": 1, "a": [2]}))
+    async with running_agent(server, tmp_path) as agent:
+        await _applied(1)
+        desired, has_reported = await reconnect()
+        assert (desired["patch"], has_reported) == ({"keys": {}, "removed": []}, False)
+        assert agent._desired["test.echo"].spec == {"b": 1, "a": [2]}
+        assert "resume" not in (await in_database(_device)).capabilities
+
+        def restore():
+            """As an older backup: another spec with the same revision, and without the agent's last event."""
+            state = _device().desired_states.get()
+            state.spec = {"b": 0}
+            state.save()
+            states.delete()
+
+        desired, has_reported = await reconnect(restore)
+        assert (desired["spec"], has_reported) == ({"b": 0}, True)
+        assert (await reconnect(lambda: Device.objects.update(status="offline")))[1]
+
+
+async def test_an_overloaded_portal_gets_fewer_heartbeats_and_its_summaries_later(
+    server, token, tmp_path, monkeypatch, received
+):
+    monkeypatch.setattr(fleet, "CROWD_SIZE", 1)
+    monkeypatch.setattr(fleet, "LATE_S", 0.01)
+    monkeypatch.setattr(fleet, "OVERLOADED_FOR_S", 600)
+    monkeypatch.setattr(fleet, "LOOK_EVERY_S", 600)  # it would tell later tests that a crowd is coming
+    own = consumers._fleet_of(asyncio.get_running_loop())
+
+    async def pong():
+        received.clear()
+        agent._connection._ping()
+        await eventually(lambda: any(frame["type"] == "pong" for frame in received))
+        return next(frame for frame in received if frame["type"] == "pong")
+
+    async with running_agent(server, tmp_path) as agent:
+        await eventually(lambda: agent._welcomed_s < time.monotonic())
+        time.sleep(0.1)  # noqa: ASYNC251  # as when the process gets no CPU time
+        await eventually(lambda: own.is_overloaded)
+        assert (await pong())["heartbeat_s"] == 20
+        agent._spool.add("test.echo", [{"n": [1]}])
+        agent._context_for("test.echo").emit("test.urgent", {})
+        await eventually(lambda: agent._outbox.pending_count == 0)
+        await pong()
+        assert (len(agent._spool), agent._spool._sent_id) == (1, 0)
+
+        monkeypatch.setattr(fleet, "CROWD_SIZE", 100)
+        own._overloaded_until_s = 0
+        assert "heartbeat_s" not in await pong()
+        monkeypatch.setattr(sessions, "SLOW_HEARTBEAT_FROM", 1)
+        assert (await pong())["heartbeat_s"] == 10
+        await eventually(lambda: not len(agent._spool))
+    assert await in_database(QueuedSummary.objects.count) == 1
+
+
+async def test_an_agent_that_leaves_a_starved_portal_is_not_offline_until_it_could_be_back(
+    server, token, tmp_path, monkeypatch
+):
+    for name, value in {
+        "CROWD_SIZE": 1,
+        "LATE_S": 0.01,
+        "STARVED_AFTER_S": 0.05,
+        "LOOK_EVERY_S": 0.05,
+    }.items():
+        monkeypatch.setattr(fleet, name, value)
+    monkeypatch.setattr(fleet, "CROWD_WITHIN_S", 0)
+    own = consumers._fleet_of(asyncio.get_running_loop())
+    await in_database(cache.delete, sessions.ADMITTING)
+    async with running_agent(server, tmp_path):
+        await _status("online")
+        time.sleep(0.2)  # noqa: ASYNC251  # as when the process gets no CPU time
+        await eventually(lambda: in_database(cache.get, sessions.ADMITTING))
+    await eventually(lambda: not own._consumers)
+
+    def sweep():
+        long_ago = timezone.now() - 3 * sessions.OFFLINE_AFTER
+        Device.objects.update(last_seen_at=long_ago, doubted_at=long_ago + sessions.OFFLINE_AFTER)
+        sessions.devices_sweep()
+        return _device().status
+
+    assert await in_database(sweep) == "online"
+    await in_database(cache.delete, sessions.ADMITTING)
+    assert await in_database(sweep) == "offline"

@@ -15,6 +15,7 @@ from nfvportal.portal.fleet.southbound.refusals import MAX_SOURCES, PERIOD_S, Re
 from nfvportal.portal.fleet.southbound.session import (
     HEARTBEAT_S,
     HELLO_WITHIN_S,
+    OVERLOADED_PACE,
     SILENT_BEATS,
     ClockSeen,
     Close,
@@ -175,6 +176,26 @@ def test_endings_from_the_portal(end: str, code: str) -> None:
     assert _code(getattr(session, end)()) == code
     assert getattr(session, end)() == ()
     assert session.committed(1) == session.desired([("wan.gateway", 1, {})]) == ()
+
+
+@pytest.mark.parametrize(
+    ("offer", "heartbeat_s"),
+    [
+        ({"digests": {}, "event_id": 0}, 20),
+        (None, HEARTBEAT_S),
+        ({"digests": []}, HEARTBEAT_S),
+        (7, HEARTBEAT_S),
+    ],
+)
+def test_overload_slows_the_heartbeat_only_of_agents_that_know_how(offer, heartbeat_s):
+    pace = OVERLOADED_PACE
+    session = Session(GW_A, 0.0, pace=lambda: pace)
+    session.received(json.dumps(HELLO | {"capabilities": {wire.RESUME: offer}}), 0.0)
+    assert session.pinged(1.0, 0.0).get("heartbeat_s", HEARTBEAT_S) == heartbeat_s
+    assert session.tick(SILENT_BEATS * heartbeat_s) == ()
+    pace = {}
+    assert session.pinged(1.0, 100.0) == {"type": "pong", "at_s": 1.0}
+    assert isinstance(session.tick(100.1 + SILENT_BEATS * HEARTBEAT_S)[0], Close)
 
 
 class AnySession(RuleBasedStateMachine):

@@ -11,6 +11,7 @@ from django.db import connection, transaction
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import AgentRole
+from nfvportal.portal.fleet import tasks
 from nfvportal.portal.fleet.sessions import devices_online
 from nfvportal.portal.fleet.southbound.session import GoOnline
 from nfvportal.portal.inventory import desired_states
@@ -26,6 +27,7 @@ from nfvportal.portal.inventory.desired_states import (
 )
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, Site
 from nfvportal.portal.inventory.services import entity_delete, entity_save
+from nfvportal.server import prepare
 from tests.support.examples import examples
 
 pytestmark = pytest.mark.django_db
@@ -94,6 +96,23 @@ def test_a_change_is_computed_once_and_only_for_whom_it_concerns() -> None:
     revisions = dict(DesiredState.objects.values_list("device__name", "revision"))
     assert revisions == {"a": 2, "b": 1}
     assert spec_of(other)["note"] == "b"
+
+
+def test_a_large_portal_starts_first_and_then_computes_every_device(monkeypatch) -> None:
+    devices = [make(name, ["test.one"]) for name in "abc"]
+    marked_reconcile()
+    Device.objects.update(note="new")
+    sent = []
+    monkeypatch.setattr(prepare, "COMPUTED_BEFORE_START", 2)
+    monkeypatch.setattr(tasks, "BATCH_SIZE", 2)
+    monkeypatch.setattr(tasks.reconcile_after, "apply_async", lambda arguments, **_: sent.append(arguments))
+    prepare.reconcile(is_portal_down=True)
+    notes = []
+    while sent:
+        notes.append([spec_of(device)["note"] for device in devices].count("new"))
+        tasks.reconcile_after(*sent.pop())
+    assert notes == [0, 2, 3]
+    assert not DeviceMark.objects.exists(), "a marked device would be shown as applying"
 
 
 def test_secrets_are_sealed_at_rest() -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from django.core.management.base import CommandError
 
+from nfvportal.server.installation import FLEET_UNITS
 from nfvportal.server.management.commands.install import Command
 
 
@@ -15,18 +16,18 @@ def test_an_update_replaces_workers_before_those_who_send_them_tasks(monkeypatch
     commands: list[str] = []
     monkeypatch.setattr(Path, "exists", lambda _: True)
     monkeypatch.setattr(Command, "_run", lambda _, *command: commands.append(" ".join(command)) or "")
-    monkeypatch.setattr(Command, "_wait_for_web", lambda *_: None)
+    monkeypatch.setattr(Command, "_wait_for", lambda *_: None)
     Command()._start()
     restarted = [command.split()[2] for command in commands if command.startswith("systemctl restart")]
     assert restarted[:2] == ["nfvportal-worker-*", "nfvportal-beat"]
-    assert all(name.startswith("nfvportal-web@") for name in restarted[2:])
-    assert len(restarted) > 2
+    assert restarted[2:] == [*FLEET_UNITS, "nfvportal-web@8001.service", "nfvportal-web@8002.service"]
+    assert len(FLEET_UNITS) >= 2
 
 
 def test_a_web_process_that_cannot_start_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Command, "_run", lambda *_: "3\n")  # how often systemd started it again
     with pytest.raises(CommandError, match="journalctl"):
-        Command()._wait_for_web(9)
+        Command()._wait_for("nfvportal-web@9.service", pytest.fail)
 
 
 @pytest.mark.parametrize(

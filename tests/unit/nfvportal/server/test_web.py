@@ -9,7 +9,8 @@ from typing import Any
 from websockets.asyncio.client import connect
 from websockets.exceptions import ConnectionClosed
 
-from nfvportal.server.web import Server, server_make
+from nfvportal.server.serving import Server, config_make
+from nfvportal.server.websocket_protocol import WebProtocol
 from tests.support.web import eventually
 
 
@@ -42,7 +43,7 @@ async def test_others_are_served_while_one_is_sent_away() -> None:
 
     listening = socket.create_server(("127.0.0.1", 0))
     url = f"ws://127.0.0.1:{listening.getsockname()[1]}"
-    server = Relieved(server_make(echo).config)
+    server = Relieved(config_make(echo, WebProtocol))
     serving = asyncio.create_task(server.serve(sockets=[listening]))
     await eventually(lambda: server.started)
     clients = [await connect(url) for _ in range(3)]

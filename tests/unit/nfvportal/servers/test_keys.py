@@ -107,9 +107,10 @@ def test_the_database_holds_no_key(start):
     [
         (("nfvportal.server.prepare",), 1),
         (("nfvportal.server.web", "--port", "0"), os.EX_CONFIG),
+        (("nfvportal.server.fleet", "1"), os.EX_CONFIG),
         (("celery", "-A", "nfvportal.celery", "worker", "-Q", "unused"), os.EX_CONFIG),
     ],
-    ids=["prepare", "web", "worker"],
+    ids=["prepare", "web", "fleet", "worker"],
 )
 @pytest.mark.long(unless=["web"])
 def test_each_process_stops_with_the_cause(no_celery_worker, start, tmp_path, arguments, code):

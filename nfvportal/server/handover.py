@@ -1,0 +1,88 @@
+"""Passes an agent's connection from the web process that accepted it to a fleet process of the same server.
+
+Agents and browsers use one port, with or without a proxy. The web process reads the HTTP request, and sends it with the
+connection's descriptor over a Unix socket. From then on it has no part in the connection, which outlives it.
+"""
+
+import asyncio
+import logging
+import socket
+import zlib
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+logger = logging.getLogger(__name__)
+# More than the web process accepts as the head of a request.
+MAX_REQUEST_BYTES: Final = 128 * 1024
+
+
+def socket_path(run: Path, number: int) -> Path:
+    """Return where a fleet process listens."""
+    return run / f"fleet-{number}.sock"
+
+
+def socket_paths(run: Path) -> list[Path]:
+    """Return the sockets of this server's fleet processes, also of those that are restarting."""
+    return sorted(run.glob("fleet-*.sock"))
+
+
+def hand_over(run: Path, connection_fd: int, request: bytes, token: bytes) -> bool:
+    """Return whether a fleet process has taken a connection. Never waits.
+
+    A token goes to the same process for as long as that runs, so that it has one quota and one place in the queue.
+    """
+    paths = socket_paths(run)
+    first = zlib.crc32(token) % max(len(paths), 1)
+    for path in paths[first:] + paths[:first]:
+        try:
+            with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK) as carrier:
+                carrier.connect(str(path))
+                socket.send_fds(carrier, [request], [connection_fd])
+        except OSError as error:
+            logger.debug("%s takes no agent: %s", path.name, error)
+        else:
+            return True
+    return False
+
+
+class Intake:
+    """The receiving end, on the running event loop.
+
+    Args:
+        listening: a socket of the type ``SOCK_SEQPACKET``.
+        take: gets each connection with its request.
+    """
+
+    def __init__(self, listening: socket.socket, take: Callable[[socket.socket, bytes], None]) -> None:
+        self._listening, self._take = listening, take
+        self._loop = asyncio.get_running_loop()
+        listening.setblocking(False)
+        self._loop.add_reader(listening, self._accept)
+
+    def close(self) -> None:
+        """Take no more: the web processes then try the next fleet process."""
+        self._loop.remove_reader(self._listening)
+        self._listening.close()
+
+    def _accept(self) -> None:
+        try:
+            carrier, _ = self._listening.accept()
+        except OSError as error:
+            logger.warning("could not take an agent's connection: %s", error)
+            # Without a free descriptor, the loop would call again at once.
+            self._loop.remove_reader(self._listening)
+            self._loop.call_later(1, self._resume)
+        else:
+            self._loop.add_reader(carrier, self._receive, carrier)
+
+    def _resume(self) -> None:
+        if self._listening.fileno() >= 0:
+            self._loop.add_reader(self._listening, self._accept)
+
+    def _receive(self, carrier: socket.socket) -> None:
+        self._loop.remove_reader(carrier)
+        with carrier:
+            request, descriptors, _, _ = socket.recv_fds(carrier, MAX_REQUEST_BYTES, 1)
+        for descriptor in descriptors:
+            self._take(socket.socket(fileno=descriptor), request)
