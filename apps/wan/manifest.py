@@ -652,6 +652,7 @@ MANIFEST = AppManifest(
         ),
         "growth": Benchmark("tests.benchmarks.growth", "Imports at 200 and 2,000 branches"),
         "fleet": Benchmark("tests.benchmarks.fleet.suite", "A portal with thousands of connected branches"),
+        "wide": Benchmark("tests.benchmarks.fleet.wide", "Every page, list and command in a large portal"),
         "paint": Benchmark("tests.benchmarks.paint", "Time from a link fault until Chromium shows it"),
     },
 )

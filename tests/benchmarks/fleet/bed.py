@@ -3,6 +3,7 @@
 import http.server
 import json
 import math
+import os
 import shutil
 import signal
 import subprocess
@@ -27,6 +28,9 @@ from tests.support.waiting import wait_until
 
 PATIENCE_S = 900
 BRANCHES_PER_HUB, JOINED_AT_ONCE = 1000, 250
+# From this size, the simulated gateways would need a core to sample as often as real ones.
+LARGE_FROM, LARGE_SAMPLE_S = 2001, 30
+CPU_GROUPS = Path("/sys/fs/cgroup")
 IS_OPEN = "opened_at IS NOT NULL AND closed_at IS NULL"
 UNFINISHED = (
     "events_event WHERE pending_tasks <> '{}'",
@@ -73,16 +77,31 @@ def lan_of(number, index=0):
 class FleetBed(Operator):
     WITHIN_S = PATIENCE_S
 
-    def __init__(self, stack, size):
+    def __init__(self, stack, size, source):
         self.stack, self.size, self.pairs = stack, size, [f"b{number}" for number in range(1, size + 1)]
         self.hub_count = max(2, math.ceil(size / BRANCHES_PER_HUB))
         self.folder = Path(stack.enter_context(TemporaryDirectory(prefix="nfvfleet-", dir="/dev/shm")))
-        self.portal = stack.enter_context(whole_portal("--no-lab", "--no-demo", WEBHOOK_NETWORKS="127.0.0.1"))
+        self.portal = stack.enter_context(
+            whole_portal("--no-lab", "--no-demo", source=source, WEBHOOK_NETWORKS="127.0.0.1")
+        )
         super().__init__(self.portal.url, self.portal.password)
         self.pager = stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), Pager))
         self.pager.titles = []
         threading.Thread(target=self.pager.serve_forever, daemon=True).start()
         stack.callback(self.pager.shutdown)
+
+    def branch(self, number):
+        hub = number % self.hub_count
+        return {
+            "name": f"b{number}",
+            "headquarters": f"hq{hub}-gw",
+            "links": [
+                {"interface": "wan1", "over": f"wan{n}", "capacity_bps": 10**8 // n, "provider": f"Telco {n}"}
+                for n in (1, 2)
+            ],
+            "networks": [f"{lan_of(number, index)}.0/24" for index in (0, 1)],
+            "remote_networks": [f"10.20.{hub}.0/24"],
+        }
 
     def enter_branches(self):
         numbers, hubs = range(1, self.size + 1), self.hub_count
@@ -101,20 +120,7 @@ class FleetBed(Operator):
                 name="wan1",
                 addresses=[f"203.0.113.{hub + 1}/24"],
             )
-        links = [
-            {"interface": "wan1", "over": f"wan{n}", "capacity_bps": 10**8 // n, "provider": f"Telco {n}"}
-            for n in (1, 2)
-        ]
-        branches = [
-            {
-                "name": f"b{n}",
-                "headquarters": f"hq{n % hubs}-gw",
-                "links": links,
-                "networks": [f"{lan_of(n, index)}.0/24" for index in (0, 1)],
-                "remote_networks": [f"10.20.{n % hubs}.0/24"],
-            }
-            for n in numbers
-        ]
+        branches = [self.branch(number) for number in numbers]
         for at in range(0, self.size, 2000):
             self.run_job("wan/branches/import", branches[at : at + 2000])
         self.portal.ask(ADDRESSES)
@@ -122,7 +128,7 @@ class FleetBed(Operator):
         address = f"http://127.0.0.1:{self.pager.server_port}/"
         self.call("notifications/recipients", name="noc", address=address, secret="s" * 20)
 
-    def join(self, *other_servers):
+    def join(self, *other_servers, sample_s=0):
         tokens = list(json.loads(self.portal.manage("shell", "-c", TOKENS).splitlines()[-1]).items())
         self.gateways = self._spawn(
             "-m",
@@ -131,8 +137,9 @@ class FleetBed(Operator):
             stdout=subprocess.PIPE,
             start_new_session=True,
         )
-        # With this many, all agents miss their heartbeats whenever their process waits for a processor.
-        if self.size > 2000:
+        self.tell("sample_every", LARGE_SAMPLE_S if self.size >= LARGE_FROM else sample_s)
+        if self.size >= LARGE_FROM:
+            # With this many, all agents miss their heartbeats whenever their process waits for a processor.
             with suppress(OSError):
                 Path(f"/proc/{self.gateways.pid}/autogroup").write_text("-10")
         self.tell("use_servers", [self.portal.url, *other_servers])
@@ -200,6 +207,26 @@ class FleetBed(Operator):
 
     def memory_mb(self):
         return self.by_part(lambda process: process.memory_full_info().pss / 1e6)
+
+    @contextmanager
+    def limited_to(self, cores):
+        """Give all processes of the portal together so much CPU time, with a control group of either version."""
+        is_first = (CPU_GROUPS / "cpu/cpu.cfs_quota_us").exists()
+        parent = CPU_GROUPS / "cpu" if is_first else CPU_GROUPS
+        (group := parent / f"nfvfleet-{os.getpid()}").mkdir()
+        try:
+            (group / ("cpu.cfs_quota_us" if is_first else "cpu.max")).write_text(str(round(cores * 100_000)))
+            supervisor = psutil.Process(self.portal.process.pid)
+            for process in (supervisor, *supervisor.children(recursive=True)):
+                with suppress(ProcessLookupError):
+                    (group / "cgroup.procs").write_text(str(process.pid))
+            yield
+        finally:
+            while members := (group / "cgroup.procs").read_text().split():
+                for pid in members:
+                    with suppress(ProcessLookupError):
+                        (parent / "cgroup.procs").write_text(pid)
+            group.rmdir()
 
     def stop_server(self):
         self.portal.stop()
@@ -271,9 +298,9 @@ class FleetBed(Operator):
 
 
 @contextmanager
-def fleet_bed(size):
+def fleet_bed(size, source=CHECKOUT):
     """Yield a portal with its branches; ``join`` connects them."""
     with ExitStack() as stack:
-        bed = FleetBed(stack, size)
+        bed = FleetBed(stack, size, source)
         bed.enter_branches()
         yield bed

@@ -21,11 +21,13 @@ from websockets.exceptions import WebSocketException
 from apps.wan.formats.batches import BatchKind
 from apps.wan.lan.agent.networks.part import LEASES_AGAIN_S
 from apps.wan.pairs.agent.links.site_pair import SAMPLE_EVERY_S, SAMPLE_INTERVALS
-from nfvportal.agent import portal, roles
+from nfvportal.agent import portal, roles, runner
+from nfvportal.agent.connection import Connection
 from nfvportal.agent.path_watch import STALLED_CHECKS
 from nfvportal.agent.rollback import SETTLE_S
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.common import wire
+from nfvportal.server.websocket_protocol import READ_BYTES
 from tests.scripted.gateway import ROLE, ScriptedGateway
 
 HOST_COUNT = 50
@@ -41,6 +43,8 @@ def later(delay_s, function, *arguments):
 
 
 class Gateway(ScriptedGateway):
+    least_sample_s = SAMPLE_EVERY_S
+
     def __init__(self, context):
         super().__init__(context)
         GATEWAYS[context.device] = self
@@ -51,7 +55,7 @@ class Gateway(ScriptedGateway):
         if not self.is_sampling:
             self.is_sampling = True
             self.sample_s = max(
-                SAMPLE_EVERY_S, SAMPLE_INTERVALS * self.asked[0].spec.probe.interval_ms / 1000
+                self.least_sample_s, SAMPLE_INTERVALS * self.asked[0].spec.probe.interval_ms / 1000
             )
             later(random.random() * self.sample_s, self.repeat, self.sample_s, self.measure_links)
             if self.is_branch:
@@ -138,6 +142,27 @@ class Uplink(portal.Portal):
             self.socket.transport.abort()
 
 
+class CheapConnection(Connection):
+    """Sends and takes the same heartbeats without waking a task. They are most of this process's work."""
+
+    def __init__(self, socket, *arguments):
+        super().__init__(socket, *arguments)
+        self.receive_other, socket.data_received = socket.data_received, self.receive
+        socket.transport.max_size = READ_BYTES
+
+    def _ping(self):
+        payload = b'{"type":"ping","at_s":%.2f}' % time.time()
+        if not self._socket.transport.is_closing():
+            self._socket.transport.write(bytes((0x81, 0x80 | len(payload), 0, 0, 0, 0)) + payload)
+
+    def receive(self, data):
+        if data.startswith(b'{"type":"pong"', 2) and data[:2] == bytes((0x81, len(data) - 2 & 0x7F)):
+            self._heard_at = time.monotonic()
+            self._handle(json.loads(data[2:]))
+        else:
+            self.receive_other(data)
+
+
 class SimulatedAgent(Agent):
     """Adds what an agent does over a network: it reports its interfaces, and confirms changes by a new connection."""
 
@@ -146,6 +171,10 @@ class SimulatedAgent(Agent):
     @property
     def is_connected(self):
         return self._connection is not None and self._welcomed_s < math.inf
+
+    @property
+    def has_late_summary(self):
+        return len(self._spool) > 0 and self._spool._entries[0].added_s < time.monotonic() - 30
 
     def _on_welcome(self):
         super()._on_welcome()
@@ -173,12 +202,17 @@ class Fleet:
     def use_servers(self, urls):
         self.urls[:] = [url.rstrip("/").replace("http:", "ws:") for url in urls]
 
+    def sample_every(self, period_s):
+        """An unwatched gateway sends the same summaries from fewer samples."""
+        Gateway.least_sample_s = max(period_s, SAMPLE_EVERY_S)
+
     def start(self, folder, tokens):
         for name, token in tokens.items():
             (file := Path(folder, f"{name}.token")).write_text(token)
             options = AgentOptions(name, file, Uplink(self.urls), Path(folder, name), (ROLE,))
             self.agents[name] = SimulatedAgent(options, random.Random(name))
             self.tasks.append(asyncio.create_task(self.agents[name].run()))
+        gc.freeze()
 
     def status(self):
         agents = self.agents.values()
@@ -188,6 +222,7 @@ class Fleet:
             ),
             "events": sum(agent._outbox.pending_count for agent in agents),
             "summaries": sum(len(agent._spool) for agent in agents),
+            "late_summaries": sum(agent.has_late_summary for agent in agents),
             "emitted": EVENTS,
         }
 
@@ -212,6 +247,7 @@ class Fleet:
 async def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
     gc.set_threshold(200_000, 20, 1000)
+    runner.Connection, runner.KEEP_EVENTS_EVERY_S, runner.RETRY_MPTCP_EVERY_S = CheapConnection, 300, 3600
     roles.ROLES[ROLE], fleet = f"{__name__}:Gateway", Fleet()
     while line := await asyncio.to_thread(sys.stdin.readline):
         method, *arguments = json.loads(line)

@@ -4,21 +4,27 @@ import json
 import statistics
 import threading
 import time
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import psutil
 
 from apps.wan.history.agent.links import AROUND_INCIDENT_S
 from nfvportal.server.bench.rows import Row
-from tests.benchmarks.fleet.bed import fleet_bed, lan_of
+from tests import CHECKOUT
+from tests.benchmarks.fleet.bed import LARGE_FROM, LARGE_SAMPLE_S, fleet_bed, lan_of
 from tests.benchmarks.fleet.storage import month_enter, storage_rows
 from tests.benchmarks.fleet.traffic import traffic_rows
+from tests.unit.compatibility.history import release_extract
 
 QUICK_SIZE, DASHBOARDS = 20, 10
 STEADY_S = 300  # usage is summarised this often
-WITHIN_S = 300
+STARVED_S, WITHIN_S = 120, 300
+LATE_SUMMARIES = "inventory_queuedsummary WHERE created_at < now() - interval '30 s'"
+RELEASE = "9164936d"
 PAGES = (
     *("/", "/sites/", "/sites/1/", "/devices/", "/devices/1/", "/alarms/", "/events/", "/search/?q=b1"),
     *("/wan/pairs/", "/wan/report/", "/api/v1/wan/site-pairs/", "/metrics"),
@@ -57,12 +63,19 @@ def live_after_s(bed, pair):
     return None
 
 
-def steady(bed, duration_s=STEADY_S):
-    since_s, before = time.time(), bed.cpu_s()
+def cores_of(beds, duration_s):
+    """Return for each bed how many cores the parts of its portal use."""
+    since_s, before = time.time(), [bed.cpu_s() for bed in beds]
     time.sleep(duration_s)
-    cores = {
-        part: round(used_s / (time.time() - since_s), 3) for part, used_s in (bed.cpu_s() - before).items()
-    }
+    used = [bed.cpu_s() - own for bed, own in zip(beds, before, strict=True)]
+    return [
+        {part: round(used_s / (time.time() - since_s), 3) for part, used_s in own.items()} for own in used
+    ]
+
+
+def steady(bed, duration_s=STEADY_S):
+    since_s = time.time()
+    (cores,) = cores_of([bed], duration_s)
     pages_s = {path: round(statistics.median(bed.page_s(path) for _ in range(3)), 2) for path in PAGES}
     live_s = [live_after_s(bed, pair) for pair in bed.pairs[-7:-2]]
     return [
@@ -101,15 +114,43 @@ def restart(bed):
     down_s = time.time() - since_s
     back = times_until(time.monotonic() - down_s, all=lambda: not bed.tell("status")["away"])
     time.sleep(65)  # until a device would be called offline
-    false_reports = (
-        f"events_event WHERE type IN ('inventory.device_offline', 'alarms.opened') AND at > to_timestamp({since_s})",
-        "inventory_device WHERE clock_offset_s <> 0",
-    )
+    own_alarms = bed.count(f"alarms_alarm WHERE opened_at > to_timestamp({since_s}) AND kind LIKE 'health.%'")
     return [
         Row("restart_all_back", back["all"], "s", 120, detail={"portal_down_s": round(down_s)}),
-        Row("restart_false_reports", bed.count(*false_reports), "count", 0),
+        Row("restart_false_reports", false_reports(bed, since_s) + own_alarms, "count", 0),
         Row("restart_summaries_lost", bed.missing_minutes(since_s - 60), "count", 0),
     ]
+
+
+def starved(bed, duration_s):
+    """The whole portal gets a tenth of a core. It has recovered when all are back and nothing waits."""
+    since_s = time.time()
+    with bed.limited_to(0.1):
+        time.sleep(duration_s)
+        away = bed.tell("status")["away"]
+
+    def is_current():
+        status = bed.tell("status")
+        return not (
+            status["away"] or status["events"] or status["late_summaries"] or bed.count(LATE_SUMMARIES)
+        )
+
+    took = times_until(time.monotonic(), back=lambda: not bed.tell("status")["away"], current=is_current)
+    detail = {"away_at_the_end": away, "all_back_s": took["back"]}
+    return [
+        Row("starved_recovered", took["current"], "s", 120, detail=detail),
+        Row("starved_summaries_lost", bed.missing_minutes(since_s - 60), "count", 0),
+        Row("starved_false_reports", false_reports(bed, since_s), "count", 0),
+    ]
+
+
+def false_reports(bed, since_s):
+    """Alarms about the portal itself may be true."""
+    return bed.count(
+        f"events_event WHERE type = 'inventory.device_offline' AND at > to_timestamp({since_s})",
+        f"alarms_alarm WHERE opened_at > to_timestamp({since_s}) AND kind NOT LIKE 'health.%'",
+        "inventory_device WHERE clock_offset_s <> 0",
+    )
 
 
 def power_loss_s(bed, pair):
@@ -163,23 +204,57 @@ def headquarters(bed):
     ]
 
 
-def size_rows(size, options):
-    size = QUICK_SIZE if options.quick else size
-    with fleet_bed(size) as bed:
+@contextmanager
+def connected(size, options, source=CHECKOUT):
+    """Yield a bed at rest, with its dashboards open."""
+    with fleet_bed(size, source) as bed:
         bed.join()
         with bed.dashboards(DASHBOARDS):
             time.sleep(10 if options.quick else AROUND_INCIDENT_S)  # a start counts as an incident
-            rows = [
-                *steady(bed, 120 if options.quick else STEADY_S),
-                *history(bed),
-                *restart(bed),
-                *provider(bed),
-                *headquarters(bed),
-            ]
+            bed.wait(lambda: not bed.count(LATE_SUMMARIES), "the first reports of hosts are stored")
+            yield bed
+
+
+def size_rows(size, options):
+    """Large outages are left to the smaller sizes, whose gateways sample as often as real ones."""
+    size = QUICK_SIZE if options.quick else size
+    with connected(size, options) as bed:
+        rows = [
+            *steady(bed, 120 if options.quick else STEADY_S),
+            *restart(bed),
+            *starved(bed, 10 if options.quick else STARVED_S),
+        ]
+        if size < LARGE_FROM:
+            bed.recover()
+            rows += [*history(bed), *provider(bed), *headquarters(bed)]
     return [
         replace(row, figure=f"{row.figure}_{size}", detail={**row.detail, "quick": options.quick})
         for row in rows
     ]
+
+
+def release_rows(options):
+    """Compare with the last release, side by side: the cost of a portal with its agents, less that without them."""
+    size, duration_s = (QUICK_SIZE, 10) if options.quick else (1000, STEADY_S)
+    with TemporaryDirectory(prefix="nfvrelease-") as folder, ExitStack() as stack:
+        release_extract(RELEASE, Path(folder))
+        beds = [stack.enter_context(fleet_bed(size, source)) for source in (CHECKOUT, Path(folder))]
+        for bed in beds:
+            bed.wait(lambda bed=bed: not bed.count("inventory_devicemark"), "the specs are computed")
+        alone = cores_of(beds, duration_s / 5)
+        for bed in beds:
+            bed.join(sample_s=LARGE_SAMPLE_S)
+        time.sleep(10 if options.quick else AROUND_INCIDENT_S)
+        together = cores_of(beds, duration_s)
+    ours, theirs = (
+        1e6 * (sum(a.values()) - sum(b.values())) / size for a, b in zip(together, alone, strict=True)
+    )
+    detail = {
+        "microseconds_per_second": [round(ours), round(theirs)],
+        "cores": together,
+        "without_agents": alone,
+    }
+    return [Row("branch_cost_against_release", ours / theirs, "ratio", 1 / 3, detail=detail)]
 
 
 def server_loss(bed, second):
@@ -224,7 +299,8 @@ def hour_rows(options):
 
 
 PARTS = {
-    **{str(size): partial(size_rows, size) for size in (200, 2000, 5000)},
+    **{str(size): partial(size_rows, size) for size in (200, 2000, 10_000)},
+    "release": release_rows,
     "servers": servers_rows,
     "storage": storage_rows,
     "traffic": traffic_rows,
