@@ -1,5 +1,6 @@
 """Configuration sections of the inventory."""
 
+import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cached_property
@@ -23,6 +24,7 @@ from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
 from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 from nfvportal.portal.inventory.services import entity_delete, fields_save
+from nfvportal.portal.inventory.tunnel_ports import TunnelPorts
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
 
@@ -145,8 +147,8 @@ class Links(InventorySection):
 
     def __init__(self, name: str, actor: Actor) -> None:
         super().__init__(name, actor)
-        self._listed_ports: set[str] = set()
-        self._free_ports: Iterator[int] = iter(())
+        self._listed: list[Data] = []
+        self._ports = TunnelPorts()
 
     def rows(self) -> QuerySet[Link]:
         """Return all links."""
@@ -157,24 +159,46 @@ class Links(InventorySection):
         return {str(row): row for row in _interfaces_named([name.partition(":")[::2] for name in names])}
 
     def expand(self, row: Link | None, data: Data) -> Data:
-        """Let ``tunnel_port: auto`` keep the port that a link has."""
-        if not _is_auto(data):
-            self._listed_ports.add(str(data.get("tunnel_port")))
-        elif row is not None and row.tunnel_port is not None:
+        """Let ``tunnel_port: auto`` keep the port of a link whose ends stay."""
+        ends = {"a": str(row.a), "b": str(row.b)} if row else {}
+        if (
+            _is_auto(data)
+            and row
+            and row.tunnel_port
+            and all(data.get(name, end) == end for name, end in ends.items())
+        ):
             return {**data, "tunnel_port": row.tunnel_port}
+        self._listed.append({**ends, **data})
         return data
 
     @contextmanager
     def batch(self, count: int) -> Iterator[None]:
         """Offer the ports that neither a stored link nor the document uses."""
-        self._free_ports = self._unlisted_ports()
+        self._ports = TunnelPorts()
+        if any(map(_is_auto, self._listed)):
+            names = {name for data in self._listed for name in _device_names(data)}
+            devices = Device.objects.in_bulk(names, field_name="name")
+            self._ports.load(devices.values())
+            for data in self._listed:
+                if re.fullmatch("[0-9]{5}", port := str(data.get("tunnel_port"))):
+                    ends = (devices[name] for name in _device_names(data) if name in devices)
+                    self._ports.reserve(int(port), *ends)
+        self._listed = []
         yield
 
     def validate(self, row: Link | None, data: Data) -> Any:
-        """Replace ``auto`` by the lowest free port."""
+        """Replace ``auto`` by a port that is free at both ends."""
+        fields = super().validate(row, {**data, "tunnel_port": None} if _is_auto(data) else data)
+        devices = {(fields.get(end) or getattr(row, end)).device for end in ("a", "b")}
         if _is_auto(data):
-            data = {**data, "tunnel_port": next(self._free_ports, AUTO)}
-        return super().validate(row, data)
+            kept = row and row.tunnel_port
+            if row and kept and self._ports.is_free(kept, *devices - {row.a.device, row.b.device}):
+                fields["tunnel_port"] = kept
+            else:
+                fields["tunnel_port"] = self._ports.take(*sorted(devices, key=str))
+        if fields.get("tunnel_port"):
+            self._ports.reserve(fields["tunnel_port"], *devices)
+        return fields
 
     def schema(self) -> Data:
         """Add ``auto`` to the derived schema."""
@@ -184,8 +208,10 @@ class Links(InventorySection):
         schema["properties"]["tunnel_port"] = {"description": description, "anyOf": [port, {"const": AUTO}]}
         return schema
 
-    def _unlisted_ports(self) -> Iterator[int]:
-        yield from (port for port in selectors.free_tunnel_ports() if str(port) not in self._listed_ports)
+
+def _device_names(data: Data) -> list[str]:
+    names = (str(data.get(end)).partition(":")[0] for end in ("a", "b"))
+    return [name for name in names if name.isprintable()]
 
 
 def _is_auto(data: Data) -> bool:

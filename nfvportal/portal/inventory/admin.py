@@ -23,6 +23,7 @@ from nfvportal.portal.inventory.tables.table_admin import (
     TypedFieldsAdmin,
     WordsField,
 )
+from nfvportal.portal.inventory.tunnel_ports import tunnel_ports_check
 
 STATUS_SYMBOLS = {"online": "●", "offline": "✕", "unknown": "○"}
 MAX_FILTER_CHOICES = 100
@@ -193,10 +194,25 @@ class InterfaceAdmin(AuditedAdmin):
         return super().get_search_results(request, queryset, search_term.replace(":", " "))
 
 
+class LinkForm(forms.ModelForm[Link]):
+    """A link."""
+
+    def clean(self) -> None:
+        """Refuse a port that one of its devices already has."""
+        super().clean()
+        values = {name: self.cleaned_data.get(name) for name in ("a", "b", "tunnel_port")}
+        if all(values.values()):
+            try:
+                tunnel_ports_check([Link(pk=self.instance.pk, **values)])
+            except InvalidInputError as error:
+                self.add_error(error.field, error.limit)
+
+
 @admin.register(Link)
 class LinkAdmin(AuditedAdmin):
     """Links."""
 
+    form = LinkForm
     csv_table = "links"
     list_display = (
         "name",

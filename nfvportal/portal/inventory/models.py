@@ -270,10 +270,10 @@ class Link(models.Model):
     tunnel_port = models.PositiveIntegerField(
         null=True,
         blank=True,
-        unique=True,
+        db_index=True,
         validators=[MinValueValidator(TUNNEL_PORTS[0]), MaxValueValidator(TUNNEL_PORTS[-1])],
         help_text="For a link over the Internet: the UDP port of its WireGuard tunnel on the headquarters gateway, "
-        f"{TUNNEL_PORTS[0]} to {TUNNEL_PORTS[-1]}, unique per link. Leave empty for a directly routed link.",
+        f"{TUNNEL_PORTS[0]} to {TUNNEL_PORTS[-1]}, unique at each gateway. Leave empty for a directly routed link.",
     )
     is_trusted = models.BooleanField(
         "trusted provider",

@@ -1,13 +1,11 @@
 """Reads of the inventory."""
 
-from collections.abc import Iterator
 from typing import Any
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.db.models import Q, QuerySet
 
-from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device, Interface, Link, Site
+from nfvportal.portal.inventory.models import Device, Interface, Link, Site
 
 
 def site_list() -> QuerySet[Site]:
@@ -55,17 +53,6 @@ def links_of(device_id: int) -> QuerySet[Link]:
     """
     ends = list(Interface.objects.filter(device=device_id).values_list("pk", flat=True))
     return link_list().filter(Q(a__in=ends) | Q(b__in=ends))
-
-
-def free_tunnel_ports() -> Iterator[int]:
-    """Yield the ports that no tunnel has, lowest first. One query, when the first port is taken.
-
-    Raises:
-        InvalidInputError: none is left.
-    """
-    taken = set(Link.objects.order_by().exclude(tunnel_port=None).values_list("tunnel_port", flat=True))
-    yield from (port for port in TUNNEL_PORTS if port not in taken)
-    raise InvalidInputError("links", f"no tunnel port is free: all {len(TUNNEL_PORTS):,} are in use")
 
 
 def devices_snapshot(user: AbstractBaseUser | AnonymousUser, topic: str) -> dict[str, Any]:

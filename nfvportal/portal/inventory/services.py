@@ -36,6 +36,7 @@ from nfvportal.portal.inventory.models import (
     Site,
 )
 from nfvportal.portal.inventory.ports import ports_check
+from nfvportal.portal.inventory.tunnel_ports import tunnel_ports_check
 
 TOKEN_PREFIX = "nfv_dev_"  # noqa: S105  names the kind of a token, is none
 UNINSTALL_COMMAND = "sudo nfvportal-agent uninstall"
@@ -94,6 +95,7 @@ def entity_save(*, entity: Entity, actor: Actor) -> Entity:
             _check_moved_uplink(entity, stored)
         # Only what people edit: the rest may have changed since the entity was read, a rotated token above all.
         entity.save(update_fields=EDITABLE[type(entity)] if before else None)
+        _check_tunnel_port(entity, stored)
         after = editable_fields(entity)
         if before and before.get("addresses") != after.get("addresses"):
             Interface.objects.filter(pk=entity.pk).update(is_learned=False)
@@ -107,6 +109,17 @@ def entity_save(*, entity: Entity, actor: Actor) -> Entity:
             action = f"inventory.{kind}_{'update' if before else 'create'}"
             audit_record(actor=actor, action=action, subject=str(entity), before=before, after=after)
     return entity
+
+
+def _check_tunnel_port(entity: models.Model, stored: Any) -> None:
+    """A port may arrive at a device with a new value, with the end of a link, or with a whole interface."""
+    if isinstance(entity, Link):
+        if not stored or any(
+            getattr(entity, name) != getattr(stored, name) for name in ("tunnel_port", "a_id", "b_id")
+        ):
+            tunnel_ports_check([entity])
+    elif isinstance(entity, Interface) and stored and entity.device_id != stored.device_id:
+        tunnel_ports_check(Link.objects.filter(Q(a=entity) | Q(b=entity)).select_related("a", "b"), "device")
 
 
 def _check_moved_uplink(entity: models.Model, stored: Any) -> None:

@@ -90,7 +90,7 @@ def test_the_cost_of_a_branch_and_of_one_row_does_not_depend_on_the_others(hubs)
     def costs(numbers, rate):
         arguments = [branch_arguments(body) for body in bodies(numbers)]
         added = cost(lambda: branches_add(branches=arguments, actor="ada"))
-        added["rows"] -= 2 * (numbers[0] - 1)  # the tunnel ports in use, read once
+        added["rows"] -= 2 * (numbers[0] - 1)  # the tunnel ports of the headquarters, read once
         text = f"name,capacity_bps\nb1-eth1,{rate}"
         return added, cost(lambda: table_import(table="links", text=text, actor=None, is_dry_run=False))
 
@@ -98,7 +98,7 @@ def test_the_cost_of_a_branch_and_of_one_row_does_not_depend_on_the_others(hubs)
     few = costs([3, 4], 1000)
     add(range(5, 15))
     assert costs([15, 16], 2000) == few
-    assert few[0]["statements"] <= 2 * 72 + 15  # recording the change costs the same for any number
+    assert few[0]["statements"] <= 2 * 80 + 15  # recording the change costs the same for any number
 
 
 def test_an_import_marks_each_device_once_and_asks_for_one_computation(

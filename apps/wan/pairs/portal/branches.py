@@ -18,8 +18,8 @@ from nfvportal.portal.audit.journal import journal
 from nfvportal.portal.inventory.bulk import bulk_changes
 from nfvportal.portal.inventory.enrolment import UNNAMED, enrolment_open, enrolments_open
 from nfvportal.portal.inventory.models import Device, DeviceKind, Interface, Link, LinkKind, Site
-from nfvportal.portal.inventory.selectors import free_tunnel_ports
 from nfvportal.portal.inventory.services import Actor, entity_save
+from nfvportal.portal.inventory.tunnel_ports import TunnelPorts
 
 GATEWAY = "wan.gateway"
 # The input of a branch, by the field of the object that is made of it.
@@ -99,7 +99,7 @@ def branch_add(
             remote_networks=remote_networks,
             uplinks=uplinks,
             actor=actor,
-            ports=free_tunnel_ports(),
+            ports=TunnelPorts(),
             lan=lan,
             settings=settings,
         )
@@ -115,7 +115,7 @@ def _branch_create(
     remote_networks: Sequence[str],
     uplinks: Sequence[Uplink],
     actor: Actor,
-    ports: Iterator[int],
+    ports: TunnelPorts,
     lan: Mapping[str, Any] | None = None,
     settings: Mapping[str, Any] | None = None,
 ) -> SitePair:
@@ -171,7 +171,7 @@ def branches_create(
     """
     for gateway, count in Counter(branch["headquarters"] for branch in branches).items():
         capacity_check("headquarters", gateway, count)
-    ports = free_tunnel_ports()
+    ports = TunnelPorts()
     for index, branch in enumerate(branches):
         try:
             yield _branch_create(**branch, actor=actor, ports=ports)
@@ -192,7 +192,7 @@ def input_of(path: str) -> str:
     return _INPUTS.get(name, name)
 
 
-def _link(gateway: Device, number: int, uplink: Uplink, ports: Iterator[int], actor: Actor) -> Link:
+def _link(gateway: Device, number: int, uplink: Uplink, ports: TunnelPorts, actor: Actor) -> Link:
     end = entity_save(entity=Interface(device=gateway, name=uplink.over or f"{UNNAMED}{number}"), actor=actor)
     link = Link(
         name=f"{gateway.site.name}-{uplink.over or uplink.headquarters.name}",
@@ -201,6 +201,6 @@ def _link(gateway: Device, number: int, uplink: Uplink, ports: Iterator[int], ac
         b=uplink.headquarters,
         capacity_bps=uplink.capacity_bps,
         provider=uplink.provider,
-        tunnel_port=next(ports) if uplink.over else None,
+        tunnel_port=ports.take(gateway, uplink.headquarters.device) if uplink.over else None,
     )
     return entity_save(entity=link, actor=actor)

@@ -14,8 +14,8 @@ from apps.wan.uplinks.portal.models import PROVIDER_FIELDS
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.bulk import bulk_changes
 from nfvportal.portal.inventory.models import Interface, Link
-from nfvportal.portal.inventory.selectors import free_tunnel_ports
 from nfvportal.portal.inventory.services import Actor, entity_save
+from nfvportal.portal.inventory.tunnel_ports import TunnelPorts
 
 
 def headquarters_add(
@@ -44,14 +44,14 @@ def headquarters_add(
         first.headquarters_rank = first.headquarters_rank or 1
         first = pair_save(pair=first, actor=actor)
         _routing_copy(first, endpoint, actor)
-        ports, links, spares = free_tunnel_ports(), {}, []
+        ports, links, spares = TunnelPorts(), {}, []
         for old in uplinks:
             link = Link(
                 name=f"{old.name}-{hub.site.name}",
                 kind=old.kind,
                 a=end_at(old, branch.pk),
                 b=endpoint,
-                tunnel_port=next(ports),
+                tunnel_port=ports.take(branch, hub),
                 **{name: getattr(old, name) for name in PROVIDER_FIELDS},
             )
             links[old.name] = entity_save(entity=link, actor=actor)

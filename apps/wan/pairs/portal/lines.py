@@ -1,7 +1,7 @@
 """Tunnels to each line of a headquarters that has several uplinks."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from ipaddress import ip_interface
 from itertools import count, product
 from typing import Final
@@ -18,6 +18,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.section import Data, Edit
 from nfvportal.portal.inventory.models import Device, Interface, Link
 from nfvportal.portal.inventory.services import Actor, entity_save
+from nfvportal.portal.inventory.tunnel_ports import TunnelPorts
 
 MAX_GATEWAYS_OFFERED: Final = 200
 
@@ -59,11 +60,16 @@ def other_lines(end: Interface) -> list[Interface]:
     return [each for each in reachable_lines(end.device) if each != end] if is_uplink else []
 
 
-def spares_add(link: Link, lines: Iterable[Interface], ports: Iterator[int], actor: Actor) -> list[Link]:
+def spares_add(link: Link, lines: Iterable[Interface], ports: TunnelPorts, actor: Actor) -> list[Link]:
     """Add a link to each of some further lines of a headquarters. ``link`` begins at the branch."""
     values = {name: getattr(link, name) for name in ("kind", "a", *PROVIDER_FIELDS)}
     spares = (
-        Link(name=f"{link.name[:48]}-{line.name}".lower(), b=line, tunnel_port=next(ports), **values)
+        Link(
+            name=f"{link.name[:48]}-{line.name}".lower(),
+            b=line,
+            tunnel_port=ports.take(link.a.device, line.device),
+            **values,
+        )
         for line in lines
     )
     return [entity_save(entity=each, actor=actor) for each in spares]
