@@ -4,6 +4,7 @@ Values are those of JSON. An unquoted YAML scalar is a number or a boolean only 
 ``off``, ``010`` and ``2026-01-31`` are text, and the field decides what they mean.
 """
 
+import io
 import json
 import math
 import re
@@ -11,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import lru_cache
 from types import MappingProxyType
 from typing import Any, Final, Literal
 
@@ -251,6 +253,15 @@ class _Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[mi
     def ignore_aliases(self, data: object) -> bool:
         return True
 
+    def scalar_event(self, value: object) -> yaml.ScalarEvent:
+        node = self.represent_data(value)
+        as_plain, as_quoted = (
+            self.resolve(yaml.ScalarNode, node.value, how) for how in ((True, False), (False, True))
+        )
+        return yaml.ScalarEvent(
+            None, node.tag, (node.tag == as_plain, node.tag == as_quoted), node.value, style=node.style
+        )
+
     def represent_text(self, text: str) -> Any:
         style = None
         if _NUMBER.fullmatch(text) or text in ("y", "Y", "n", "N") or text.startswith("\xa0"):
@@ -272,5 +283,28 @@ def write_document(value: Any, syntax: Literal["yaml", "json"] = "yaml") -> str:
     if syntax == "json":
         return json.dumps(value, indent=2, ensure_ascii=False, allow_nan=False) + "\n"
     plain = json.loads(json.dumps(value, allow_nan=False))  # turns enumerations and tuples into plain values
-    text: str = yaml.dump(plain, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=110)
-    return text
+    dumper = _Dumper(text := io.StringIO(), allow_unicode=True, width=110)
+    # Most keys and values repeat, and finding their style takes longer than writing them.
+    scalar_event = lru_cache(maxsize=None, typed=True)(dumper.scalar_event)
+
+    def emit(item: Any) -> None:
+        if isinstance(item, dict):
+            dumper.emit(yaml.MappingStartEvent(None, None, implicit=True, flow_style=False))
+            for name, each in item.items():
+                dumper.emit(scalar_event(name))
+                emit(each)
+            dumper.emit(yaml.MappingEndEvent())
+        elif isinstance(item, list):
+            dumper.emit(yaml.SequenceStartEvent(None, None, implicit=True, flow_style=False))
+            for each in item:
+                emit(each)
+            dumper.emit(yaml.SequenceEndEvent())
+        else:  # the cache would take -0.0 for 0.0
+            dumper.emit(dumper.scalar_event(item) if isinstance(item, float) else scalar_event(item))
+
+    dumper.open()
+    dumper.emit(yaml.DocumentStartEvent())
+    emit(plain)
+    dumper.emit(yaml.DocumentEndEvent())
+    dumper.close()
+    return text.getvalue()
