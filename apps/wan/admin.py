@@ -10,16 +10,15 @@ from django.db.models import QuerySet
 from django.forms.models import BaseInlineFormSet
 from django.http import HttpRequest
 
+from apps.wan.pairs.portal.checks import avoids_check, links_check
+from apps.wan.pairs.portal.drafts import Draft, Subnet
 from apps.wan.pairs.portal.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
 from apps.wan.pairs.portal.services import (
     OWN_FIELDS,
-    Subnet,
-    avoids_check,
-    links_check,
     pair_delete,
     pair_save,
 )
-from apps.wan.pairs.portal.subnets import subnets_check, with_automatic
+from apps.wan.pairs.portal.subnets import automatic_add, subnets_check
 from apps.wan.shared.portal.kernel_warnings import enabling_warnings, pair_needs
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
@@ -67,8 +66,9 @@ class LinkFormSet(PartFormSet):
 
     def check(self) -> None:
         """See the service."""
-        links_check(self.instance, self.values())
-        avoids_check(self.instance, self.values())
+        draft = Draft(self.instance, self.values())
+        links_check([draft])
+        avoids_check(draft)
         self.instance.chosen_links = self.values()
 
 
@@ -93,7 +93,9 @@ class SubnetFormSet(PartFormSet):
         """See the service; homes are chosen among the links that are there."""
         values = self.values()
         links = [*self.instance.chosen_links, *(subnet.home for subnet in values if subnet.home)]
-        subnets_check(self.instance, with_automatic(self.instance, values, links), links)
+        drafts = [Draft(self.instance, links, values)]
+        automatic_add(drafts)
+        subnets_check(drafts)
 
 
 class LinkInline(admin.TabularInline[WanLink, SitePair]):
@@ -126,7 +128,7 @@ class SitePairForm(KernelWarningForm, forms.ModelForm[SitePair]):
         before = SitePair.objects.filter(
             pk=pair.pk, gateway_a=pair.gateway_a, gateway_b=pair.gateway_b
         ).first()
-        return enabling_warnings(pair, pair_needs(before) if before else ())
+        return enabling_warnings([(pair, pair_needs(before) if before else ())])
 
 
 @admin.register(SitePair)

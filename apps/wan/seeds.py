@@ -5,8 +5,9 @@ from django.utils import timezone
 from apps.wan.history.portal.samples import partitions_make
 from apps.wan.lan.portal.models import LanSettings
 from apps.wan.lan.portal.services import lan_save
+from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import Subnet, pair_save
+from apps.wan.pairs.portal.services import pair_save
 from apps.wan.pairs.settings import DIRECT_PROBE_INTERVAL_MS
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.inventory.seeds import seed_once

@@ -1,6 +1,7 @@
 """Suite ``growth``: imports into a whole portal at two sizes.
 
 Each size gets a new portal, which imports a branch table. Its export is then applied to a second, empty portal.
+A third one gets a file of as many branches, with five networks and 20 zone rules each.
 """
 
 import statistics
@@ -13,11 +14,12 @@ from tempfile import TemporaryDirectory
 
 import psutil
 
+from nfvportal.common.inputs.documents import write_document
 from nfvportal.server.bench.rows import BenchOptions, Row
 from tests.bed.client import Operator
 from tests.bed.portal import WholePortal, whole_portal
 from tests.support.waiting import wait_until
-from tests.unit.wan.branches import HUB_COUNT, branch_table
+from tests.unit.wan.branches import HUB_COUNT, branch_table, lan_document
 
 SIZES, SIZES_QUICK = (200, 2000), (30, 60)
 IMPORT_GOAL_S = 180.0
@@ -128,14 +130,16 @@ def _by_table(count: int, export: Path) -> Figures:
     return figures
 
 
-def _by_config(count: int, export: Path) -> Figures:
+def _by_config(name: str, count: int, export: Path, *, lacks_hubs: bool = False) -> Figures:
     with administrator() as admin:
+        if lacks_hubs:
+            hubs_add(admin)
         admin.portal.manage("check")
         apply = partial(admin.portal.manage, "config", "apply", str(export), timeout_s=PATIENCE_S)
-        figures = {"config_apply": _timed(apply)}
+        figures = {name: _timed(apply)}
         assert admin.portal.ask("SELECT count(*) FROM wan_sitepair") == [(count,)]
         admin.settle()
-        figures["config_apply_unchanged"] = _timed(apply)
+        figures[f"{name}_unchanged"] = _timed(apply)
     return figures
 
 
@@ -146,8 +150,10 @@ def sizes_rows(options: BenchOptions) -> list[Row]:
     with TemporaryDirectory(prefix="nfvgrowth-") as folder:
         for count in sizes:
             export = Path(folder) / f"{count}.yml"
-            measured[count] = _by_table(count, export) | _by_config(count, export)
-    goals = {"table_import": IMPORT_GOAL_S, "config_apply": IMPORT_GOAL_S}
+            measured[count] = _by_table(count, export) | _by_config("config_apply", count, export)
+            export.write_text(write_document(lan_document(range(1, count + 1))))
+            measured[count] |= _by_config("lan_apply", count, export, lacks_hubs=True)
+    goals = {"table_import": IMPORT_GOAL_S, "config_apply": IMPORT_GOAL_S, "lan_apply": IMPORT_GOAL_S}
     detail = {"quick": options.quick}
     rows = [
         Row(f"{name}_{count}", *measured[count][name], goals.get(name), detail=detail)
@@ -157,7 +163,7 @@ def sizes_rows(options: BenchOptions) -> list[Row]:
     ratios = {
         name: measured[large][name][0] / measured[small][name][0] for name in (*goals, "one_row_import")
     }
-    for name in ("table_import", "config_apply"):
+    for name in goals:
         rows.append(
             Row(f"{name}_per_branch_ratio", ratios[name] * small / large, "ratio", LINEAR_GOAL, detail=detail)
         )

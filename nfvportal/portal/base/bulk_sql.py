@@ -1,16 +1,64 @@
 """Statements for work on many rows that Django's ORM lacks, or builds too slowly."""
 
 import json
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
 from django.db import OperationalError, connection, models, transaction
+from django.db.models.expressions import Expression
 from psycopg2.errorcodes import DEADLOCK_DETECTED, FOREIGN_KEY_VIOLATION, LOCK_NOT_AVAILABLE
 
 Row = TypeVar("Row", bound=models.Model)
 # Half of PostgreSQL's default deadlock timeout.
 _GIVE_WAY_AFTER_MS: Final = 500
+
+
+def grouped(rows: Iterable[Row], attribute: str) -> defaultdict[int, list[Row]]:
+    """Return rows by the value of a foreign key, such as ``gateway_id``, in their order."""
+    groups = defaultdict(list)
+    for row in rows:
+        groups[getattr(row, attribute)].append(row)
+    return groups
+
+
+def rows_insert(rows: Sequence[models.Model]) -> None:
+    """Do what ``bulk_create`` does, without its work on each value. No field may convert its value when it is saved."""
+    if not rows:
+        return
+    meta: Any = rows[0]._meta
+    stamped = [field for field in meta.concrete_fields if getattr(field, "auto_now_add", False)]
+    defaulted = [field for field in meta.concrete_fields if field.has_db_default()]
+    # By the columns that the database fills in.
+    groups = defaultdict[tuple[Any, ...], list[models.Model]](list)
+    for row in rows:
+        row._prepare_related_fields_for_save("rows_insert")  # type: ignore[attr-defined]
+        for field in stamped:
+            field.pre_save(row, add=True)
+        left = [field for field in defaulted if isinstance(getattr(row, field.attname), Expression)]
+        groups[(meta.pk, *left) if row.pk is None else (*left,)].append(row)
+    for filled, group in groups.items():
+        _group_insert(meta, group, filled)
+
+
+def _group_insert(meta: Any, rows: Sequence[models.Model], filled: Sequence[Any]) -> None:
+    given = {field.column: field.attname for field in meta.concrete_fields if field not in filled}
+    values = [{column: getattr(row, name) for column, name in given.items()} for row in rows]
+    returned = filled or [meta.pk]
+    columns = ", ".join(f'"{column}"' for column in given)
+    results = ", ".join(f'"{field.column}"' for field in returned)
+    with connection.cursor() as cursor:
+        cursor.execute(
+            f'INSERT INTO "{meta.db_table}" ({columns}) SELECT {columns} '  # noqa: S608  # names of a model
+            f'FROM jsonb_populate_recordset(NULL::"{meta.db_table}", %s) RETURNING {results}',
+            [json.dumps(values, default=str)],
+        )
+        for row, result in zip(rows, cursor.fetchall(), strict=True):
+            row._state.adding, row._state.db = False, connection.alias
+            for field, value in zip(returned, result, strict=True):
+                is_json = isinstance(field, models.JSONField)
+                setattr(row, field.attname, json.loads(value) if is_json else value)
 
 
 def rows_update(rows: Collection[models.Model], fields: Sequence[str]) -> None:

@@ -1,18 +1,17 @@
 """Configuration sections of the inventory."""
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cached_property
 from typing import Any, Final
 
 from django import forms
 from django.db.models import Model, QuerySet
-from rest_framework.validators import UniqueValidator
 
 from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.config.schema import object_schema
-from nfvportal.portal.config.section import Actor, Data, Key, Section
+from nfvportal.portal.config.section import Actor, BatchSection, Data, Key
 from nfvportal.portal.inventory import selectors
 from nfvportal.portal.inventory.api.serializers import (
     DeviceSerializer,
@@ -23,7 +22,7 @@ from nfvportal.portal.inventory.api.serializers import (
 from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
 from nfvportal.portal.inventory.models import Device, Interface, Link, Site
-from nfvportal.portal.inventory.services import entity_delete, fields_save
+from nfvportal.portal.inventory.services import entities_save, entity_delete, with_fields
 from nfvportal.portal.inventory.tunnel_ports import TunnelPorts
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
@@ -31,7 +30,7 @@ from nfvportal.portal.web.pages.form_layout import Step
 AUTO: Final = "auto"
 
 
-class InventorySection(Section):
+class InventorySection(BatchSection):
     """Saves and deletes through the inventory's services."""
 
     reads = Role.VIEWER
@@ -40,15 +39,14 @@ class InventorySection(Section):
 
     def __init__(self, name: str, actor: Actor) -> None:
         super().__init__(name, actor)
-        # The service checks uniqueness too, and without a query per object.
         self._serializer.validators = []
-        for field in self.fields.values():
-            field.validators = [each for each in field.validators if not isinstance(each, UniqueValidator)]
+        self.drop_unique_validators(self.fields)
 
-    def save(self, row: Any | None, fields: Data) -> Model:
-        """Create or update an object."""
-        entity: Model = fields_save(entity=row or self._model(), fields=fields, actor=self.actor)
-        return entity
+    def save_all(self, changes: Sequence[tuple[Any | None, Data]]) -> Sequence[Model]:
+        """Create or update objects."""
+        entities = [with_fields(row or self._model(), fields) for row, fields in changes]
+        entities_save(entities=entities, actor=self.actor)
+        return entities
 
     def delete(self, row: Any) -> None:
         """Delete an object."""
@@ -90,13 +88,14 @@ class Devices(InventorySection):
         """Return all devices."""
         return selectors.device_list().order_by()
 
-    def save(self, row: Device | None, fields: Data) -> Model:
-        """Save a device, and warn of added roles that its kernel cannot run."""
-        if row is not None:
-            self.warnings += kernel_warnings(
-                [row], [role for role in fields.get("roles", ()) if role not in row.roles]
-            )
-        return super().save(row, fields)
+    def save_all(self, changes: Sequence[tuple[Device | None, Data]]) -> Sequence[Model]:
+        """Save devices, and warn of added roles that their kernels cannot run."""
+        for row, fields in changes:
+            if row is not None:
+                self.warnings += kernel_warnings(
+                    [row], [role for role in fields.get("roles", ()) if role not in row.roles]
+                )
+        return super().save_all(changes)
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Offer the roles of the enabled apps."""

@@ -10,8 +10,9 @@ from nfvportal.portal.audit.journal import current_recorder
 from nfvportal.portal.config.entries import key_of, stored_data
 from nfvportal.portal.config.outcome import Change, Outcome, Problem, key_name
 from nfvportal.portal.config.references import without_secrets
-from nfvportal.portal.config.saving import REJECTIONS, causes_of, chunks
+from nfvportal.portal.config.saving import REJECTIONS, causes_of
 from nfvportal.portal.config.section import Data, Key, Section
+from nfvportal.portal.inventory.bulk import batches
 
 # Deleting more objects than this needs confirmation if they are also more than half of their section.
 MASS_DELETION: Final = 20
@@ -79,7 +80,7 @@ class Pruner:
         if not self.pending:
             return
         with self.section.batch(len(self.pending)):
-            for chunk in chunks(list(self.pending)):
+            for chunk in batches(list(self.pending)):
                 users = self._users(chunk)
                 for pk, names in users.items():
                     more = f" and {len(names) - _NAMED_USERS} more" if len(names) > _NAMED_USERS else ""

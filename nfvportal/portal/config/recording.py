@@ -10,10 +10,12 @@ from django.db.models import CASCADE, SET_NULL, Model
 from django.utils import timezone
 
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.base.bulk_sql import rows_insert
 from nfvportal.portal.config.entries import key_of
 from nfvportal.portal.config.masks import snapshot
 from nfvportal.portal.config.models import ChangeRecord, ChangeSet
 from nfvportal.portal.config.section import Data, Section, SystemActor, section_named
+from nfvportal.portal.inventory.bulk import batches
 from nfvportal.portal.inventory.held import held_devices
 from nfvportal.portal.notices.words import names_line
 
@@ -63,9 +65,10 @@ class Recorder:
 
     def add(self, rows: Iterable[object]) -> None:
         """Note rows that have been written. Those that were not watched are new."""
+        sections_of = cache(_sections_of)
         for row in rows:
             if isinstance(row, Model) and row.pk is not None:
-                for name in _sections_of(type(row)):
+                for name in sections_of(type(row)):
                     self._before[name].setdefault(row.pk, {})
 
     def revoked(self, device: Any) -> None:
@@ -90,7 +93,8 @@ class Recorder:
         self.change_set = row
         for record in self.records:
             record.change_set = row
-        ChangeRecord.objects.bulk_create(self.records, batch_size=1000)
+        for batch in batches(self.records):
+            rows_insert(batch)
         self.warnings += _rate_warnings(self.records)
         if held := [device.name for device in held_devices(self.device_ids)]:
             self.warnings.append(f"This change waits for an update of the agent on {names_line(held)}.")

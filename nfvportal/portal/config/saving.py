@@ -1,11 +1,12 @@
 """Compares the entries of one section with the stored objects, and saves those that differ."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 from django.core.exceptions import ValidationError as ModelValidationError
 from django.db import DataError, IntegrityError, transaction
+from django.db.models import Model
 from rest_framework.exceptions import ValidationError
 from rest_framework.fields import get_error_detail
 
@@ -16,10 +17,10 @@ from nfvportal.portal.config.entries import is_unchanged, key_of, stored_data
 from nfvportal.portal.config.outcome import Change, Outcome, Problem
 from nfvportal.portal.config.references import Resolver, without_secrets
 from nfvportal.portal.config.related import related_loaded
-from nfvportal.portal.config.section import Data, Key, Section
+from nfvportal.portal.config.section import BatchSection, Data, Key, Section
+from nfvportal.portal.inventory.bulk import batch_write, batches
 from nfvportal.portal.web.rest.problems import field_errors
 
-CHUNK: Final = 100
 REJECTIONS: Final = (InvalidInputError, ValidationError, ModelValidationError, IntegrityError, DataError)
 
 
@@ -39,16 +40,14 @@ def causes_of(error: Exception) -> list[tuple[str, str]]:
     return [("", "has a value that the database cannot store")]
 
 
-def chunks(items: Sequence[Any]) -> Iterator[Sequence[Any]]:
-    """Yield consecutive slices."""
-    return (items[start : start + CHUNK] for start in range(0, len(items), CHUNK))
-
-
 @dataclass(frozen=True, slots=True)
 class _Write:
     entry: Entry
     row: Any | None
     data: Data
+
+
+_Result = tuple[Entry, Change | None]
 
 
 class Saver:
@@ -60,6 +59,8 @@ class Saver:
         self.section, self.pending = section, dict(entries)
         self.problems: list[Problem] = []
         self._resolver, self._outcome = resolver, outcome
+        if isinstance(section, BatchSection):  # an entry with a stored key is an update
+            section.drop_unique_validators(section.key)
 
     def run(self, step: Callable[[], None]) -> None:
         """Try every pending entry once; call ``step`` after each part of the work."""
@@ -70,13 +71,20 @@ class Saver:
             return
         with self.section.batch(len(writes)):
             # Updates come first: they may release a unique value that a new object takes.
-            for chunk in chunks(sorted(writes, key=lambda write: write.row is None)):
-                with related_loaded(self.section, (write.data for write in chunk)):
-                    for write in chunk:
-                        if write.row is not None:
-                            self._update(write)
-                    self._create([write for write in chunk if write.row is None])
+            for batch in batches(sorted(writes, key=lambda write: write.row is None)):
+                updates = [write for write in batch if write.row is not None]
+                # Saving one object of any other section may change the next.
+                parts = [updates] if isinstance(self.section, BatchSection) else [[each] for each in updates]
+                with related_loaded(self.section, (write.data for write in batch)):
+                    for part in parts:
+                        self._write(part, self._update)
+                    self._write([write for write in batch if write.row is None], self._create)
                 step()
+
+    def _write(self, writes: Sequence[_Write], save: Callable[[Sequence[_Write]], list[_Result]]) -> None:
+        results = batch_write(writes, save, lambda write, error: self._reject(write.entry, error), REJECTIONS)
+        for entry, change in results:
+            self._done(entry, change)
 
     def _differing(self) -> list[_Write]:
         """Return the entries that may differ from their stored objects, and count the others as unchanged."""
@@ -98,50 +106,57 @@ class Saver:
                 writes.append(_Write(entry, row, data))
         return writes
 
-    def _update(self, write: _Write) -> None:
-        section, entry = self.section, write.entry
-        assert write.row is not None
-        rows = section.rows().filter(pk=write.row.pk)
-        try:
-            with transaction.atomic():
-                # Omitted fields keep the values that they have now, not those at the start of the run.
-                list(
-                    rows.model._base_manager.select_for_update(no_key=True)
-                    .filter(pk=write.row.pk)
-                    .values("pk")
-                )
-                if (row := rows.first()) is None:
-                    raise InvalidInputError("", "was deleted during this run")
-                before = stored_data(section, row)
-                current_recorder().remember(section.name, [row])
-                section.save_from_file(row, section.validate(row, write.data))
-                after = stored_data(section, rows.first() or row)
-                transaction.set_rollback(before == after)
-        except REJECTIONS as error:
-            self._reject(entry, error)
-            return
+    def _update(self, writes: Sequence[_Write]) -> list[_Result]:
+        section, pks = self.section, [write.row.pk for write in writes if write.row]
+        rows = section.rows().filter(pk__in=pks)
+        with transaction.atomic():
+            # Omitted fields keep the values that they have now, not those at the start of the run.
+            locked = rows.model._base_manager.select_for_update(no_key=True).filter(pk__in=pks)
+            list(locked.order_by("pk").values("pk"))
+            current = {row.pk: row for row in rows.all()}
+            if len(current) < len(pks):
+                raise InvalidInputError("", "was deleted during this run")
+            before = [stored_data(section, current[pk]) for pk in pks]
+            current_recorder().remember(section.name, current.values())
+            self._save([(current[pk], write.data) for pk, write in zip(pks, writes, strict=True)])
+            current |= {row.pk: row for row in rows.all()}
+            results = [
+                (write.entry, self._difference(write.entry, old, stored_data(section, current[pk])))
+                for write, pk, old in zip(writes, pks, before, strict=True)
+            ]
+            # An object that only seemed to differ must leave no trace, so the others are saved again without it.
+            unchanged = [result for result in results if result[1] is None]
+            transaction.set_rollback(bool(unchanged))
+        if not unchanged:
+            return results
+        differing = [write for write, (_, change) in zip(writes, results, strict=True) if change]
+        return [*unchanged, *(self._update(differing) if differing else ())]
+
+    def _difference(self, entry: Entry, before: Data, after: Data) -> Change | None:
         names = [name for name in {**before, **after} if before.get(name) != after.get(name)]
         old, new = ({name: data.get(name) for name in names} for data in (before, after))
-        shown = without_secrets(section, old), without_secrets(section, new, old)
-        self._done(entry, Change(section.name, entry.key, "update", *shown) if names else None)
+        shown = without_secrets(self.section, old), without_secrets(self.section, new, old)
+        return Change(self.section.name, entry.key, "update", *shown) if names else None
 
-    def _create(self, writes: Sequence[_Write]) -> None:
-        section, created = self.section, {}
-        for write in writes:
-            try:
-                fields = section.validate(None, write.data)
-                with transaction.atomic():
-                    created[write.entry] = section.save_from_file(None, fields)
-            except REJECTIONS as error:
-                self._reject(write.entry, error)
-        current_recorder().add(created.values())
-        rows = {row.pk: row for row in section.rows().filter(pk__in=[row.pk for row in created.values()])}
-        for entry, saved in created.items():
+    def _create(self, writes: Sequence[_Write]) -> list[_Result]:
+        section, results = self.section, list[_Result]()
+        created = self._save([(None, write.data) for write in writes])
+        current_recorder().add(created)
+        rows = {row.pk: row for row in section.rows().filter(pk__in=[row.pk for row in created])}
+        for write, saved in zip(writes, created, strict=True):
             if saved.pk in rows:
                 after = without_secrets(section, stored_data(section, rows[saved.pk]))
-                self._done(entry, Change(section.name, entry.key, "create", None, after))
+                results.append((write.entry, Change(section.name, write.entry.key, "create", None, after)))
             else:  # the entry describes the default, which needs no object
-                self._done(entry, None)
+                results.append((write.entry, None))
+        return results
+
+    def _save(self, changes: Sequence[tuple[Any | None, Data]]) -> Sequence[Model]:
+        section = self.section
+        validated = ((row, section.validate(row, data)) for row, data in changes)
+        if isinstance(section, BatchSection):
+            return section.save_all(list(validated))
+        return [section.save_from_file(row, fields) for row, fields in validated]
 
     def _done(self, entry: Entry, change: Change | None) -> None:
         del self.pending[entry.key]

@@ -18,6 +18,7 @@ from django.contrib.auth.models import AnonymousUser, User
 from django.core.exceptions import ValidationError as ModelValidationError
 from django.db.models import Model, QuerySet
 from rest_framework import serializers
+from rest_framework.validators import UniqueValidator
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
@@ -336,6 +337,23 @@ class Section:
     def _serializer(self) -> serializers.Serializer[Any]:
         # Building a serializer's fields takes longer than validating an object, so one instance serves all objects.
         return self.serializer()
+
+
+class BatchSection(Section):
+    """A section whose service saves many objects at once. A subclass implements ``save_all`` instead of ``save``."""
+
+    def save_all(self, changes: Sequence[tuple[Any | None, Data]]) -> Sequence[Model]:
+        """Do what ``save`` does for pairs of its arguments. An error need not tell which is at fault."""
+        raise NotImplementedError
+
+    def save(self, row: Any | None, fields: Data) -> Model:
+        """Save a batch of one."""
+        return self.save_all([(row, fields)])[0]
+
+    def drop_unique_validators(self, names: Iterable[str]) -> None:
+        """Leave the uniqueness of some fields to the service, which needs no query per object for it."""
+        for field in (self.fields[name] for name in names):
+            field.validators = [each for each in field.validators if not isinstance(each, UniqueValidator)]
 
 
 def section_named(name: str, actor: Any) -> Section:

@@ -1,6 +1,6 @@
 """Transactions that write many objects: follow-up work runs once at the end, and not once per object."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -8,9 +8,13 @@ from typing import Any, Final, TypeVar
 
 from django.db import connection, transaction
 
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import journal
 
 Item = TypeVar("Item")
+Result = TypeVar("Result")
+# So many objects are written at once, between two reports of progress.
+BATCH_SIZE: Final = 250
 # Smaller tables are fast with any query plan.
 ANALYZE_FROM_ROWS: Final = 100
 _GROWN_TABLES: Final = """
@@ -51,6 +55,41 @@ def bulk_changes() -> Iterator[None]:
                 function(bulk.pending.pop(function))
         finally:
             _bulk.reset(token)
+
+
+def batches(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
+    """Yield consecutive slices of ``BATCH_SIZE``."""
+    return (items[start : start + BATCH_SIZE] for start in range(0, len(items), BATCH_SIZE))
+
+
+def batch_write(
+    items: Sequence[Item],
+    write: Callable[[Sequence[Item]], Iterable[Result]],
+    reject: Callable[[Item, Any], None],
+    errors: tuple[type[Exception], ...] = (InvalidInputError,),
+) -> list[Result]:
+    """Write items together, and return the results of those that were accepted.
+
+    A service does not say which object of a batch is at fault. So after an error each half is written by itself, until
+    the faulty items stand alone. They get the same errors as if all had been written one by one.
+
+    Args:
+        write: runs in a savepoint. It may get an item again, and must then begin with unsaved rows again.
+        reject: gets each faulty item with its error. It may raise, to stop at the first.
+    """
+    if not items:
+        return []
+    try:
+        with transaction.atomic():
+            return list(write(items))
+    except errors as error:
+        if len(items) == 1:
+            reject(items[0], error)
+            return []
+    middle = len(items) // 2
+    return [
+        each for half in (items[:middle], items[middle:]) for each in batch_write(half, write, reject, errors)
+    ]
 
 
 def defer(function: Callable[[list[Item]], object], items: Iterable[Item], *, is_last: bool = False) -> None:

@@ -12,7 +12,8 @@ from django.db.models import Q, QuerySet
 from django.http import HttpRequest
 from django.utils import timezone
 
-from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.audit.services import actions_audit
+from nfvportal.portal.base.bulk_sql import rows_update
 from nfvportal.portal.inventory.models import Device, Interface, Link
 from nfvportal.portal.inventory.services import Actor, device_token_rotate, entity_save, token_hash
 
@@ -48,17 +49,15 @@ def enrolment_open(*, device: Device, actor: Actor) -> str:
 
 def enrolments_open(*, devices: Sequence[Device], actor: Actor) -> list[str]:
     """Return a code for each device; see ``enrolment_open``. Only their hashes are stored."""
-    codes, until = [], timezone.now() + CODE_LIFE
+    # A code becomes an argument of a command, where a hyphen would make it an option.
+    codes, until = [secrets.token_hex(16) for _ in devices], timezone.now() + CODE_LIFE
+    rows = [
+        Device(pk=device.pk, enrol_hash=token_hash(code), enrol_until=until)
+        for device, code in zip(devices, codes, strict=True)
+    ]
     with transaction.atomic():
-        for device in devices:
-            code = secrets.token_hex(
-                16
-            )  # it becomes an argument of a command: a hyphen would make it an option
-            Device.objects.filter(pk=device.pk).update(enrol_hash=token_hash(code), enrol_until=until)
-            audit_record(
-                actor=actor, action="inventory.device_enrol", subject=device.name, before=None, after=None
-            )
-            codes.append(code)
+        rows_update(rows, ["enrol_hash", "enrol_until"])
+        actions_audit("inventory.device_enrol", [device.name for device in devices], actor)
     return codes
 
 

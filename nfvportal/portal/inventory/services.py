@@ -5,6 +5,7 @@ import re
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from operator import attrgetter
 from pkgutil import resolve_name
 from typing import Any, TypeVar
 
@@ -20,7 +21,8 @@ from nfvportal.plugins import PortUse
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import journal, recorded
-from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.audit.services import AuditedChange, audit_record, changes_audit
+from nfvportal.portal.base.bulk_sql import rows_insert
 from nfvportal.portal.inventory.agent_messages import agent_tell
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.desired import SPECS
@@ -64,6 +66,13 @@ EDITABLE: dict[type[models.Model], tuple[str, ...]] = {
         "is_trusted",
     ),
 }
+# The rows that those fields name.
+_NAMED: dict[type[models.Model], tuple[str, ...]] = {
+    Site: (),
+    Device: ("site",),
+    Interface: ("device",),
+    Link: ("a__device", "b__device"),
+}
 
 
 def editable_fields(entity: models.Model) -> dict[str, Any]:
@@ -75,51 +84,80 @@ def editable_fields(entity: models.Model) -> dict[str, Any]:
     return fields
 
 
-@recorded("entity")
 def entity_save(*, entity: Entity, actor: Actor) -> Entity:
-    """Create or change a site, device, interface or link.
-
-    Raises:
-        InvalidInputError: a field breaks its limit; names the field.
-    """
-    kind = type(entity)._meta.model_name
-    _check_text(entity)
-    with validation_reported(entity):
-        stored = None
-        if entity.pk is not None:
-            # A stronger lock would block the workers that store its reports, and can deadlock with them.
-            stored = type(entity)._default_manager.select_for_update(no_key=True).get(pk=entity.pk)
-        before = editable_fields(stored) if stored else None
-        fields_clean(entity)
-        if stored:
-            _check_moved_uplink(entity, stored)
-        # Only what people edit: the rest may have changed since the entity was read, a rotated token above all.
-        entity.save(update_fields=EDITABLE[type(entity)] if before else None)
-        _check_tunnel_port(entity, stored)
-        after = editable_fields(entity)
-        if before and before.get("addresses") != after.get("addresses"):
-            Interface.objects.filter(pk=entity.pk).update(is_learned=False)
-        if before != after:
-            if stored and isinstance(entity, Link):
-                for target in filter(None, (app.link_changed for app in registry().apps.values())):
-                    resolve_name(target)(entity, stored)
-            _affected_mark([entity, stored] if stored else [entity])
-            if before and isinstance(entity, Site) and before["time_zone"] != entity.time_zone:
-                devices_mark(entity.devices.values_list("pk", flat=True))
-            action = f"inventory.{kind}_{'update' if before else 'create'}"
-            audit_record(actor=actor, action=action, subject=str(entity), before=before, after=after)
+    """Create or change one site, device, interface or link; see ``entities_save``."""
+    entities_save(entities=[entity], actor=actor)
     return entity
 
 
-def _check_tunnel_port(entity: models.Model, stored: Any) -> None:
+@recorded(lambda entities, **_: entities)
+def entities_save(*, entities: Sequence[Entity], actor: Actor) -> None:
+    """Create or change sites, devices, interfaces or links, all of one kind.
+
+    Raises:
+        InvalidInputError: a field breaks its limit; names the field. ``batch_write`` finds the entity.
+    """
+    if not entities:
+        return
+    model = type(entities[0])
+    for entity in entities:
+        _check_text(entity)
+    with validation_reported(*entities):
+        versions = list(zip(entities, _stored(entities), strict=True))
+        for entity, stored in versions:
+            fields_clean(entity)
+            if stored:
+                _check_moved_uplink(entity, stored)
+                # Only what people edit: the rest may have changed since the entity was read, a rotated token above all.
+                entity.save(update_fields=EDITABLE[model])
+        rows_insert([entity for entity, stored in versions if not stored])
+        _check_tunnel_ports(versions)
+        changes = []
+        for entity, stored in versions:
+            before, after = editable_fields(stored) if stored else None, editable_fields(entity)
+            if before == after:
+                continue
+            changes.append(AuditedChange(f"inventory.{model._meta.model_name}", str(entity), before, after))
+            if stored:
+                _update_follow(entity, stored)
+            _affected_mark([entity, stored] if stored else [entity])
+        changes_audit(changes, actor)
+
+
+def _stored(entities: Sequence[Entity]) -> list[Entity | None]:
+    """Lock the rows of some entities, and return them; ``None`` for a new one."""
+    model, pks = type(entities[0]), {entity.pk for entity in entities} - {None}
+    # A stronger lock would block the workers that store its reports, and can deadlock with them.
+    rows = (
+        model._default_manager.order_by("pk").select_for_update(no_key=True).prefetch_related(*_NAMED[model])
+    )
+    found = rows.in_bulk(pks)
+    if found.keys() != pks:
+        raise model.DoesNotExist
+    return [found.get(entity.pk) for entity in entities]
+
+
+def _update_follow(entity: models.Model, stored: Any) -> None:
+    if isinstance(entity, Interface) and entity.addresses != stored.addresses:
+        Interface.objects.filter(pk=entity.pk).update(is_learned=False)
+    elif isinstance(entity, Link):
+        for target in filter(None, (app.link_changed for app in registry().apps.values())):
+            resolve_name(target)(entity, stored)
+    elif isinstance(entity, Site) and entity.time_zone != stored.time_zone:
+        devices_mark(entity.devices.values_list("pk", flat=True))
+
+
+def _check_tunnel_ports(versions: Iterable[tuple[models.Model, Any]]) -> None:
     """A port may arrive at a device with a new value, with the end of a link, or with a whole interface."""
-    if isinstance(entity, Link):
-        if not stored or any(
-            getattr(entity, name) != getattr(stored, name) for name in ("tunnel_port", "a_id", "b_id")
-        ):
-            tunnel_ports_check([entity])
-    elif isinstance(entity, Interface) and stored and entity.device_id != stored.device_id:
-        tunnel_ports_check(Link.objects.filter(Q(a=entity) | Q(b=entity)).select_related("a", "b"), "device")
+    links, place = [], attrgetter("tunnel_port", "a_id", "b_id")
+    for entity, stored in versions:
+        if isinstance(entity, Link) and (not stored or place(entity) != place(stored)):
+            links.append(entity)
+        elif isinstance(entity, Interface) and stored and entity.device_id != stored.device_id:
+            tunnel_ports_check(
+                Link.objects.filter(Q(a=entity) | Q(b=entity)).select_related("a", "b"), "device"
+            )
+    tunnel_ports_check(links)
 
 
 def _check_moved_uplink(entity: models.Model, stored: Any) -> None:
@@ -135,22 +173,26 @@ def _check_moved_uplink(entity: models.Model, stored: Any) -> None:
             ports_check("name", entity.device, [PortUse(entity.name)], app="")
 
 
-def fields_clean(entity: models.Model) -> None:
-    """Run a model's validators, but not the checks that cost a query each; see ``validation_reported``."""
+def fields_clean(entity: models.Model, **known: object) -> None:
+    """Run a model's validators, but not the checks that cost a query each; see ``validation_reported``.
+
+    Args:
+        known: for the model's ``clean``, which would otherwise read it.
+    """
     loaded = [
         field.name
         for field in entity._meta.fields
         if isinstance(field, models.ForeignKey) and field.is_cached(entity) and getattr(entity, field.attname)
     ]
     entity.clean_fields(exclude=loaded)
-    entity.clean()
+    entity.clean(**known)
 
 
 @contextmanager
-def validation_reported(entity: models.Model) -> Iterator[None]:
-    """Save an entity in a transaction or savepoint, and leave uniqueness and constraints to the database.
+def validation_reported(entity: models.Model, *others: models.Model) -> Iterator[None]:
+    """Save entities in a transaction or savepoint, and leave uniqueness and constraints to the database.
 
-    Only a failure pays for Django's full validation, which names the field.
+    Only the failure of a single one pays for Django's full validation, which names the field.
 
     Raises:
         InvalidInputError: the block raised ``ValidationError`` or ``IntegrityError``.
@@ -160,7 +202,8 @@ def validation_reported(entity: models.Model) -> Iterator[None]:
             yield
     except (ValidationError, IntegrityError) as error:
         try:
-            entity.full_clean()
+            if not others:
+                entity.full_clean()
         except ValidationError as found:
             field, messages = next(iter(found.message_dict.items()))
             raise InvalidInputError("" if field == "__all__" else field, " ".join(messages)) from error
@@ -168,10 +211,15 @@ def validation_reported(entity: models.Model) -> Iterator[None]:
 
 
 def fields_save(*, entity: Entity, fields: Mapping[str, Any], actor: Actor) -> Entity:
-    """Give an entity checked values and save it; see ``entity_save``."""
+    """Give an entity checked values and save it; see ``entities_save``."""
+    return entity_save(entity=with_fields(entity, fields), actor=actor)
+
+
+def with_fields(entity: Entity, fields: Mapping[str, Any]) -> Entity:
+    """Give an entity values, and return it."""
     for name, value in fields.items():
         setattr(entity, name, value)
-    return entity_save(entity=entity, actor=actor)
+    return entity
 
 
 def _affected_mark(entities: Iterable[models.Model]) -> None:

@@ -1,6 +1,8 @@
 """A headquarters with any number of branches: two providers, two virtual subnets and a host at each."""
 
+from collections import defaultdict
 from collections.abc import Sequence
+from typing import Any
 
 from apps.wan.pairs.portal.models import MapEpoch, SitePair, VirtualSubnet, WanLink
 from nfvportal.portal.accounts.sealing import seal
@@ -20,6 +22,37 @@ def branch_table(numbers: Sequence[int]) -> str:
         lan = f"10.{100 + number // 256}.{number % 256}"
         lines.append(f"b{number},hq{number % HUB_COUNT}-gw,{lan}.0/25 {lan}.128/25,10.20.0.0/24,{links}")
     return "\n".join(lines)
+
+
+def lan_document(numbers: Sequence[int]) -> dict[str, Any]:
+    """Return a configuration of such branches, each with five networks and a policy of 20 rules of its own."""
+    document = defaultdict[str, list[dict[str, Any]]](list)
+    for number in numbers:
+        name, gateway, hub = f"b{number}", f"b{number}-gw", f"hq{number % HUB_COUNT}-gw"
+        links = {f"{name}-{port}": port for port in ("eth1", "wwan0")}
+        document["sites"].append({"name": name})
+        document["devices"].append(
+            {"name": gateway, "site": name, "kind": "gateway", "roles": ["wan.gateway"]}
+        )
+        for link, port in links.items():
+            ends = {"a": f"{gateway}:{port}", "b": f"{hub}:wan0"}
+            document["interfaces"].append({"device": gateway, "name": port})
+            document["links"].append(
+                {"name": link, "kind": "wan", **ends, "capacity_bps": "50M", "tunnel_port": "auto"}
+            )
+        for at in range(5):
+            address = f"10.{100 + number // 256}.{number % 256}.{32 * at + 1}/27"
+            network = {"name": f"net{at}", "interface": "lan0", "vlan": 10 + at, "address": address}
+            document["wan.networks"].append({"gateway": gateway, **network})
+        pair = {"name": name, "gateway_a": gateway, "gateway_b": hub, "links": list(links)}
+        document["wan.site_pairs"].append(pair | {"remote_prefixes": ["10.20.0.0/24"], "virtual_subnets": []})
+        rules = [
+            f"allow network:net{at % 5} to network:net{(at + 1) % 5} tcp:{1000 + number + at}"
+            for at in range(20)
+        ]
+        document["wan.zone_policies"].append({"name": name, "rules": rules})
+        document["wan.lan_settings"].append({"gateway": gateway, "zone_policy": name})
+    return {"version": 1, **document}
 
 
 def device_make(site: str, name: str, role: str, **interfaces: Sequence[str]) -> Device:

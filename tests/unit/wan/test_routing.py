@@ -7,8 +7,9 @@ from django.utils import timezone
 
 from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.gateway.portal.specs import gateway_spec
+from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import Subnet, pair_delete, pair_save
+from apps.wan.pairs.portal.services import pair_delete, pair_save
 from apps.wan.routing.portal.models import BgpNeighbour
 from apps.wan.tasks import reconcile_state
 from nfvportal.portal.alarms.models import Alarm

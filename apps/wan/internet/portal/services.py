@@ -10,17 +10,19 @@ from django.db.models import Q
 from apps.wan.forwards.portal.services import forwards_check
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, MODES, OFF, UNMANAGED
 from apps.wan.internet.portal.models import GATEWAY_SETTINGS, WanSettings
-from apps.wan.internet.portal.specs import gateway_access, pair_access, uses_mode
+from apps.wan.internet.portal.specs import gateway_access, is_internet_link, pair_access, uses_mode
 from apps.wan.internet.settings import INTERNET
 from apps.wan.pairs.portal.announcements import announce_pairs
+from apps.wan.pairs.portal.drafts import Draft
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.routing.portal.services import gateway_check
 from apps.wan.routing.portal.site_routes import with_peers_mark
 from apps.wan.shared.engine.addresses import EVERYWHERE
+from apps.wan.uplinks.portal.models import Uplink
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import current_recorder, recorded
 from nfvportal.portal.audit.services import audit_record
-from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.base.bulk_sql import grouped, rows_insert
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
 
@@ -44,7 +46,7 @@ def wan_settings_save(*, settings: WanSettings, fields: Mapping[str, Any], actor
         gateway_check(gateway)
         _assign(settings, fields)
         settings.internet_access = settings.internet_access or _default_mode(
-            gateway, gateway.uplinks.exists()
+            gateway.uplinks.exists(), gateway.pk in _in_service([gateway.pk])
         )
         fields_clean(settings)
         after = settings_fields(settings)
@@ -61,7 +63,7 @@ def wan_settings_save(*, settings: WanSettings, fields: Mapping[str, Any], actor
         if before != after:
             action = f"wan.wan_settings_{'update' if before else 'create'}"
             audit_record(actor=actor, action=action, subject=gateway.name, before=before, after=after)
-            _publish(gateway, pairs)
+            _publish([gateway.pk], pairs)
     return settings
 
 
@@ -81,52 +83,73 @@ def wan_settings_delete(*, settings: WanSettings, actor: Actor) -> None:
     audit_record(
         actor=actor, action="wan.wan_settings_delete", subject=gateway.name, before=before, after=None
     )
-    _publish(gateway, [])
+    _publish([gateway.pk], [])
 
 
-def branch_settings_save(
-    pair: SitePair, stored: SitePair | None, given: Mapping[str, Any], *, has_tunnel: bool
-) -> None:
-    """Write the settings that a pair shows of its branch, and connect the unsaved pair with them.
-
-    Args:
-        has_tunnel: whether the pair has an Internet link.
+def branch_settings_save(drafts: Sequence[Draft]) -> None:
+    """Write the settings that pairs show of their branches, and connect the unsaved pairs with them.
 
     Raises:
         InvalidInputError: names the field.
     """
-    gateway, given = pair.gateway_a, dict(given)
-    if stored and stored.gateway_a_id != gateway.pk:
+    ids = [draft.pair.gateway_a_id for draft in drafts]
+    locked = WanSettings.objects.select_for_update(no_key=True).filter(gateway__in=ids).order_by("pk")
+    found = {row.gateway_id: row for row in locked}
+    pairs = list(SitePair.objects.order_by("pk").filter(gateway_a__in=ids))
+    pairs_at, serving = grouped(pairs, "gateway_a_id"), _in_service(ids)
+    with_uplink = set(Uplink.objects.order_by().filter(gateway__in=ids).values_list("gateway", flat=True))
+    if recorder := current_recorder():  # the record of a new pair has no former values
+        recorder.watch(found.get(each.pair.gateway_a_id) for each in drafts if not _stays(each))
+    added, changed = [], set()
+    for draft in drafts:
+        pair, pk = draft.pair, draft.pair.gateway_a_id
+        settings = found.get(pk) or WanSettings()
+        settings.gateway = pair.gateway_a
+        before, has_tunnel = settings_fields(settings), any(map(is_internet_link, draft.links))
+        others = pairs_at[pk] = [each for each in pairs_at[pk] if each != pair]
+        _shown_assign(draft, settings, others, _default_mode(has_tunnel, pk in serving))
+        if pair.carries_internet:
+            _access_check(settings, [pair], has_tunnel or pk in with_uplink)
+        if not settings.pk:
+            added.append(settings)
+        elif settings_fields(settings) != before:
+            settings.save(force_update=True)
+            changed.add(pk)
+        pair.settings = settings
+    rows_insert(added)
+    moved = []
+    for pair in (draft.pair for draft in drafts):
+        others = pairs_at[pair.gateway_a_id]
+        if pair.carries_internet or pair.gateway_a_id not in found:
+            carriers = _with_alternatives(pair, others) if pair.carries_internet else []
+            for other in others:
+                other.settings, other.carries_internet = pair.settings, other in carriers
+            moved += others
+    SitePair.objects.bulk_update(moved, ["settings", "carries_internet"])
+    if changed := changed | {pk for pk in ids if pairs_at[pk]}:
+        _publish(changed, [other for pk in changed for other in pairs_at[pk]])
+
+
+def _stays(draft: Draft) -> bool:
+    """Whether a pair is stored, and keeps its branch."""
+    return draft.stored is not None and draft.stored.gateway_a_id == draft.pair.gateway_a_id
+
+
+def _shown_assign(draft: Draft, settings: WanSettings, others: Sequence[SitePair], default_mode: str) -> None:
+    """Give a branch's settings the values of one of its pairs, and decide whether that carries Internet traffic."""
+    pair, stored, given = draft.pair, draft.stored, dict(draft.settings)
+    if stored and not _stays(draft):
         given, stored = settings_fields(stored.branch) | given, None
-    found = WanSettings.objects.select_for_update(no_key=True).filter(gateway=gateway).first()
-    others = list(gateway.pairs_a.order_by("pk").exclude(pk=pair.pk))
-    settings = found or WanSettings(gateway=gateway)
-    before = settings_fields(settings)
     if not given.get("internet_access"):
         given.pop("internet_access", None)
     pair.carries_internet, is_shown = _carries_internet(pair, stored, others, given, settings)
-    if found and not stored and (recorder := current_recorder()):
-        recorder.watch([found])  # the record of a new pair has no former values
     _assign(settings, {name: value for name, value in given.items() if is_shown or name not in INTERNET})
-    settings.internet_access = settings.internet_access or _default_mode(gateway, has_tunnel)
+    settings.internet_access = settings.internet_access or default_mode
     try:
         fields_clean(settings)
     except ValidationError as error:
         field, messages = next(iter(error.message_dict.items()))
         raise InvalidInputError(field, " ".join(messages)) from error
-    if pair.carries_internet:
-        _access_check(settings, [pair], has_tunnel or gateway.uplinks.exists())
-    is_changed = settings_fields(settings) != before
-    if is_changed or not found:
-        settings.save(force_update=bool(found))
-    pair.settings = settings
-    if others and (pair.carries_internet or not found):
-        carriers = _with_alternatives(pair, others) if pair.carries_internet else []
-        for other in others:
-            other.settings, other.carries_internet = settings, other in carriers
-        SitePair.objects.bulk_update(others, ["settings", "carries_internet"])
-    if others or (found and is_changed):
-        _publish(gateway, others)
 
 
 def _carries_internet(
@@ -171,10 +194,15 @@ def _assign(settings: WanSettings, fields: Mapping[str, Any]) -> None:
             setattr(settings, name, fields[name])
 
 
-def _default_mode(gateway: Device, has_uplink: bool) -> str:
+def _default_mode(has_uplink: bool, is_in_service: bool) -> str:
     """Managed access closes a gateway's ports, so one that is already in service does not get it unasked."""
-    pairs = SitePair.objects.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway))
-    return LOCAL if has_uplink and not pairs.exists() else UNMANAGED
+    return LOCAL if has_uplink and not is_in_service else UNMANAGED
+
+
+def _in_service(gateway_ids: Collection[int]) -> set[int]:
+    """Return at least those of some gateways that have a site pair."""
+    pairs = SitePair.objects.order_by().filter(Q(gateway_a__in=gateway_ids) | Q(gateway_b__in=gateway_ids))
+    return set[int]().union(*pairs.values_list("gateway_a", "gateway_b"))
 
 
 def _access_check(settings: WanSettings, pairs: Collection[SitePair], has_uplink: bool) -> None:
@@ -215,6 +243,6 @@ def backhaul_end(pairs: Iterable[SitePair]) -> None:
     WanSettings.objects.bulk_update(changed, ["internet_access", "internet_classes"])
 
 
-def _publish(gateway: Device, pairs: Collection[SitePair]) -> None:
-    with_peers_mark([gateway.pk])
+def _publish(gateway_ids: Collection[int], pairs: Collection[SitePair]) -> None:
+    with_peers_mark(gateway_ids)
     announce_pairs(pairs)

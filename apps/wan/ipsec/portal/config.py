@@ -9,10 +9,9 @@ from django.db.models import QuerySet
 from apps.wan.ipsec.portal.api import IpsecPeerSerializer
 from apps.wan.ipsec.portal.models import SECRETS, IpsecPeer
 from apps.wan.ipsec.portal.services import peer_delete, peer_save
-from apps.wan.lan.portal.models import ZonePolicy
 from apps.wan.routing.portal.site_routes import routing_lock
 from apps.wan.shared.portal.gateway_section import GatewaySection
-from apps.wan.zones.engine.rules import rules_of
+from apps.wan.zones.engine.rules import names_in
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data
 from nfvportal.portal.web.pages.form_layout import Step
@@ -91,15 +90,11 @@ class IpsecPeers(GatewaySection):
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
         """Warn of new rules for a peer that does not exist."""
-        for record in (
-            each for each in records if each.section == "wan.zone_policies" and "rules" in each.after
-        ):
-            for policy in ZonePolicy.objects.filter(pk=record.object_id):
-                added = _named(policy.rules) - _named(record.before.get("rules", ()))
+        for record in (each for each in records if each.section == "wan.zone_policies"):
+            before, after = (
+                names_in(data.get("rules", ()), "peer") for data in (record.before, record.after)
+            )
+            if added := after - before:
                 known = IpsecPeer.objects.filter(name__in=added).values_list("name", flat=True)
                 for name in sorted(added.difference(known)):
-                    yield f"There is no IPsec peer {name}, so the rules of zone policy {policy} for it have no effect."
-
-
-def _named(lines: Sequence[str]) -> set[str]:
-    return {name for rule in rules_of(lines) for name in rule.names("peer")}
+                    yield f"There is no IPsec peer {name}, so the rules of zone policy {record} for it have no effect."

@@ -2,6 +2,7 @@
 
 import contextlib
 import re
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_interface, ip_network
 from typing import Final
 
@@ -47,6 +48,7 @@ def parse_gateway_address(field: str, value: object, version: int) -> str:
     return str(own)
 
 
+@lru_cache(maxsize=1024)  # each network of a site is compared with all others
 def network_of(own: str) -> str:
     """Return the prefix of an address with length."""
     return str(ip_network(own, strict=False))

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from ipaddress import IPv4Address, IPv4Interface, ip_address, ip_network
 from typing import Any
 
-from django.db.models import Q, QuerySet
+from django.db.models import QuerySet
 
 from apps.wan.formats.gateway_spec import parse_unicast
 from apps.wan.formats.lan_spec import (
@@ -29,6 +29,7 @@ from apps.wan.internet.engine.policy import MAX_INBOUND, parse_inbound
 from apps.wan.lan.engine import values
 from apps.wan.lan.engine.dhcp_options import check_option
 from apps.wan.lan.portal.models import DhcpReservation, LanNetwork, LanSettings, PortForward, ZonePolicy
+from apps.wan.lan.portal.site_rows import SiteRows
 from apps.wan.pairs.portal.models import VirtualSubnet, prefix_overlaps
 from apps.wan.remote.portal.models import PeopleGroup
 from apps.wan.shared.engine.site_prefixes import containing
@@ -40,6 +41,7 @@ from apps.wan.zones.engine.rules import (
     ZONES,
     ZoneRule,
     is_comment,
+    names_in,
     parse_rule,
     rules_of,
 )
@@ -52,13 +54,13 @@ from nfvportal.common.inputs.notations import list_items
 from nfvportal.common.inputs.records import address, prefix
 from nfvportal.common.inputs.values import parse_mac, parse_port_ranges, quoted
 from nfvportal.plugins import PortUse
-from nfvportal.portal.inventory.models import Link, Site
+from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.inventory.ports import ports_check
 from nfvportal.portal.lists.models import Kind
 from nfvportal.portal.lists.selectors import lists_check
 
 
-def network_clean(row: LanNetwork) -> None:
+def network_clean(row: LanNetwork, site: SiteRows) -> None:
     """Check a network. Whether it overlaps another branch's shows when it becomes a virtual subnet."""
     row.name, row.interface = values.parse_label("name", row.name), interface_of("interface", row.interface)
     row.address = values.parse_gateway_address("address", row.address, 4)
@@ -72,16 +74,14 @@ def network_clean(row: LanNetwork) -> None:
             "interface", f"the VLAN's name {row.device} exceeds {INTERFACE_MAX_BYTES} characters"
         )
     gateway, device = row.gateway, row.device
-    ends = Q(a__device=gateway, a__name=device) | Q(b__device=gateway, b__name=device)
-    if link := Link.objects.filter(ends, wan__isnull=False).first():
-        raise InvalidInputError("interface", f"{device} is the uplink of {link.name}; select a LAN port")
-    if gateway.uplinks.filter(interface__name=device).exists():
-        raise InvalidInputError("interface", f"{device} is an Internet uplink; select a LAN port")
+    if port := next((each for each in site.wan_ports[gateway.pk] if each.name == device), None):
+        use = f"the uplink of {port.link}" if port.link else "an Internet uplink"
+        raise InvalidInputError("interface", f"{device} is {use}; select a LAN port")
     if device == "lo":
         raise InvalidInputError("interface", "must be a LAN port, not the loopback")
-    _remote_network_check(row)
+    _remote_network_check(row, site.networks[gateway.pk])
     ports_check("interface", gateway, [PortUse(row.interface), PortUse(device)], app="wan")
-    others = _others(row, gateway.lan_networks, MAX_NETWORKS)
+    others = _others(row, site.networks[gateway.pk], MAX_NETWORKS)
     _unique("name", row, others)
     for other in others:
         if row.ipv6_subnet is not None and other.ipv6_subnet == row.ipv6_subnet:
@@ -90,28 +90,27 @@ def network_clean(row: LanNetwork) -> None:
             limit = f"{device} also carries {other} ({ZONES[other.zone]}); another zone needs its own VLAN or port"
             raise InvalidInputError("zone", limit)
     known = [(each, f"network {other}") for other in others for each in other.prefixes]
-    branches = VirtualSubnet.objects.filter(prefix_overlaps(row.prefixes), pair__gateway_b=gateway)
-    known += [(each, f"site pair {name}") for each, name in branches.values_list("prefix", "pair__name")]
-    known += [(each, f"IPsec peer {peer}") for peer in gateway.ipsec_peers.all() for each in peer.prefixes]
-    links = Link.objects.filter(wan__isnull=False)
-    is_linked = Q(pk__in=links.values("a")) | Q(pk__in=links.values("b"))
-    uplinks = gateway.interfaces.filter(is_linked | Q(uplink__isnull=False))
+    if gateway.pk in site.headquarters:
+        branches = VirtualSubnet.objects.filter(prefix_overlaps(row.prefixes), pair__gateway_b=gateway)
+        known += [(each, f"site pair {name}") for each, name in branches.values_list("prefix", "pair__name")]
+    known += [(each, f"IPsec peer {peer}") for peer in site.peers[gateway.pk] for each in peer.prefixes]
+    uplinks = site.wan_ports[gateway.pk]
     known += [(values.network_of(each), f"uplink {end.name}") for end in uplinks for each in end.addresses]
     for field, own in zip(("address", "address6"), map(ip_network, row.prefixes), strict=False):
         if clash := next((each for each in known if ip_network(each[0]).overlaps(own)), None):
             raise InvalidInputError(field, f"{own} overlaps {clash[0]} of {clash[1]}")
 
 
-def _remote_network_check(row: LanNetwork) -> None:
+def _remote_network_check(row: LanNetwork, networks: Iterable[LanNetwork]) -> None:
     """The network of remote devices is closed until a rule opens it."""
     if row.interface.startswith(HIDDEN_PREFIX):
         raise InvalidInputError("interface", "belongs to remote access; select a LAN port")
-    stored = LanNetwork.objects.filter(gateway=row.gateway, interface=REMOTE_INTERFACE).first()
+    stored = next((each for each in networks if each.interface == REMOTE_INTERFACE), None)
     if row.interface != REMOTE_INTERFACE:
-        if stored and stored.pk == row.pk and hasattr(row.gateway, "remote_access"):
+        if stored == row and hasattr(row.gateway, "remote_access"):
             raise InvalidInputError("interface", "cannot be changed while remote access uses this network")
         return
-    if stored and stored.pk != row.pk:
+    if stored and stored != row:
         raise InvalidInputError("interface", f"the network {stored} holds the remote devices already")
     if row.zone != ISOLATED:
         raise InvalidInputError(
@@ -137,7 +136,7 @@ def reservation_clean(row: DhcpReservation) -> None:
         raise InvalidInputError(
             "address", f"must not be the gateway's address, or the first or last of {own.network}"
         )
-    others = _others(row, row.gateway.dhcp_reservations, MAX_HOSTS)
+    others = _others(row, row.gateway.dhcp_reservations.all(), MAX_HOSTS)
     for field in ("mac", "address", "name"):
         _unique(field, row, others)
     _reserved_ipv6_clean(row, others)
@@ -171,7 +170,7 @@ def forward_clean(row: PortForward) -> None:
     if row.target_port and not row.ports.isdecimal():
         raise InvalidInputError("target_port", "must be empty for a range or list, which keeps its ports")
     target_check("target", row)
-    _unique("name", row, _others(row, row.gateway.port_forwards, 256))
+    _unique("name", row, _others(row, row.gateway.port_forwards.all(), 256))
 
 
 def _source(field: str, value: object) -> str:
@@ -179,7 +178,7 @@ def _source(field: str, value: object) -> str:
     return text if text.startswith(ADDRESSES) and REFERENCE.fullmatch(text) else prefix(4)(field, value)
 
 
-def settings_clean(row: LanSettings) -> None:
+def settings_clean(row: LanSettings, site: SiteRows) -> None:
     """Check the settings of a gateway."""
     row.domain = values.parse_domain("domain", row.domain)
     row.name_servers = _each("name_servers", row.name_servers, parse_unicast, MAX_NAME_SERVERS)
@@ -193,10 +192,12 @@ def settings_clean(row: LanSettings) -> None:
     row.blocked_hosts = _each("blocked_hosts", row.blocked_hosts, parse_host, MAX_BLOCKED)
     row.inbound_exceptions = _each("inbound_exceptions", row.inbound_exceptions, _exception, MAX_INBOUND)
     row.exits = _each("exits", row.exits, lambda _, each: str(each), MAX_NETWORKS)
-    exits_clean(row)
+    if row.exits:
+        exits_clean(row)
     if row.zone_policy and any(each.schedule for each in rules_of(row.zone_policy.rules)):
         _time_zones_check("zone_policy", Site.objects.filter(pk=row.gateway.site_id))
-    own = {each.partition("/")[0] for each in shared_addresses(row.gateway)}
+    has_servers = row.name_servers or row.forwarded_domains
+    own = {each.partition("/")[0] for each in shared_addresses(row.gateway)} if has_servers else set()
     forwarded = [each.partition("=")[2] for each in row.forwarded_domains]
     for field, servers in (("name_servers", row.name_servers), ("forwarded_domains", forwarded)):
         if looping := own.intersection(servers):
@@ -205,7 +206,7 @@ def settings_clean(row: LanSettings) -> None:
         raise InvalidInputError("name_servers", "hosts need at least one if the gateway has no resolver")
     if not row.has_resolver and row.forwarded_domains:
         raise InvalidInputError("forwarded_domains", "needs the DNS resolver")
-    if LanSettings.objects.filter(gateway=row.gateway).exclude(pk=row.pk).exists():
+    if site.settings.get(row.gateway_id, row) != row:
         raise InvalidInputError("gateway", f"{row.gateway} already has LAN settings")
 
 
@@ -232,13 +233,16 @@ def policy_clean(row: ZonePolicy) -> None:
     if row.pk and any(each.schedule for each in rules):
         _time_zones_check("rules", Site.objects.filter(devices__lan_settings__zone_policy=row))
     named = {name for rule in rules for name in rule.names("site")}
-    stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
-    named -= {name for rule in rules_of(stored) for name in rule.names("site")}
-    if unknown := named.difference(Site.objects.filter(name__in=named).values_list("name", flat=True)):
+    if named and row.pk:
+        stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
+        named -= names_in(stored, "site")
+    if unknown := named and named.difference(
+        Site.objects.filter(name__in=named).values_list("name", flat=True)
+    ):
         number = next(at for at, rule in enumerate(rules, 1) if min(unknown) in rule.names("site"))
         raise InvalidInputError("rules", f"rule {number}: there is no site {quoted(min(unknown))}")
     groups = {name for rule in rules for name in rule.names("group")}
-    if unknown := groups.difference(
+    if unknown := groups and groups.difference(
         PeopleGroup.objects.filter(name__in=groups).values_list("name", flat=True)
     ):
         raise InvalidInputError(
@@ -301,8 +305,8 @@ def _each(field: str, value: object, parse: Callable[[str, object], str], most: 
     return list(dict.fromkeys(parse(field, item) for item in listed))
 
 
-def _others(row: Any, siblings: Any, most: int) -> list[Any]:
-    others = list(siblings.exclude(pk=row.pk))
+def _others(row: Any, siblings: Iterable[Any], most: int) -> list[Any]:
+    others = [each for each in siblings if each != row]
     if len(others) >= most:
         raise InvalidInputError("gateway", f"can have at most {most:,} {row._meta.verbose_name_plural}")
     return others

@@ -11,7 +11,7 @@ from apps.wan.forwards.portal.checks import is_dynamic
 from apps.wan.lan.portal import api as lan
 from apps.wan.lan.portal.models import LanNetwork, ZonePolicy
 from apps.wan.lan.portal.renumbering import renumbering_warnings
-from apps.wan.lan.portal.services import lan_delete, lan_save
+from apps.wan.lan.portal.services import lan_delete, lan_rows_save
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal import form_rows as rows
 from apps.wan.shared.portal.gateway_section import GatewaySection
@@ -19,7 +19,7 @@ from apps.wan.zones.engine.rules import rules_of
 from apps.wan.zones.portal import policy_names
 from apps.wan.zones.portal.remarks import rule_warnings
 from nfvportal.portal.config.models import ChangeRecord
-from nfvportal.portal.config.section import Data, Edit
+from nfvportal.portal.config.section import BatchSection, Data, Edit
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.notices.words import names_line
@@ -30,7 +30,7 @@ ENDED = "apps.wan.shared.portal.effects:ended_connections"
 MAX_RULE_ROWS = 200
 
 
-class _LanSection(GatewaySection):
+class _LanSection(GatewaySection, BatchSection):
     key: ClassVar[tuple[str, ...]] = ("gateway", "name")
     manual = "wan/lan.md"
 
@@ -45,9 +45,11 @@ class _LanSection(GatewaySection):
         )
         return rows
 
-    def save(self, row: Any, fields: Data) -> Model:
-        """Save with an audit entry."""
-        return lan_save(row=row or self._model(), fields=fields, actor=self.actor)
+    def save_all(self, changes: Sequence[tuple[Any, Data]]) -> list[Model]:
+        """Save with audit entries."""
+        changes = [(row or self._model(), fields) for row, fields in changes]
+        lan_rows_save(changes=changes, actor=self.actor)
+        return [row for row, _ in changes]
 
     def delete(self, row: Any) -> None:
         """Delete with an audit entry."""

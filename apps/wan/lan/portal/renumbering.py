@@ -30,12 +30,16 @@ def renumbering_warnings(records: Sequence[ChangeRecord]) -> Iterator[str]:
     """Yield the orphaned addresses, and the hosts that lose their gateway."""
     own = [each for each in records if each.section == "wan.networks"]
     changes = [
-        one for each in own for site in each.site_ids for one in renumberings(site, each.before, each.after)
+        one
+        for each in own
+        if each.before
+        for site in each.site_ids
+        for one in renumberings(site, each.before, each.after)
     ]
     # A file renames a network by deleting it, and adding another with its prefix.
     added = {
         ip_network(each.after[name], strict=False)
-        for each in own
+        for each in (own if changes else ())
         for name in _VERSIONS
         if each.after.get(name)
     }

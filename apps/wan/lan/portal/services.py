@@ -1,6 +1,6 @@
 """Changes to the LAN of a site. Pages, REST and configuration files all use these."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from django.db import models, transaction
@@ -19,29 +19,37 @@ from apps.wan.lan.portal.models import (
     PublicAddress,
     ZonePolicy,
 )
-from apps.wan.pairs.portal.services import pair_save
+from apps.wan.lan.portal.site_rows import SiteRows
+from apps.wan.pairs.portal.drafts import PairChange
+from apps.wan.pairs.portal.models import SitePair
+from apps.wan.pairs.portal.services import pairs_save
 from apps.wan.remote.portal.models import RemoteAccess
 from apps.wan.routing.portal.services import gateway_check
 from apps.wan.routing.portal.site_routes import policy_users_mark, routing_lock, with_peers_mark
 from apps.wan.standby.portal.services import with_standbys_mark
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
-from nfvportal.portal.inventory.bulk import defer
-from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.audit.services import AuditedChange, changes_audit
+from nfvportal.portal.base.bulk_sql import rows_insert
+from nfvportal.portal.inventory.bulk import batch_write, defer
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 from nfvportal.portal.inventory.site_networks import denials_checked
 
 LanRow = LanNetwork | DhcpReservation | PortForward | PublicAddress | LanSettings | ZonePolicy
+LanChange = tuple[LanRow, Mapping[str, Any]]
 _DENYING: Final = ("blocked_hosts", "zone_policy")
 
 
 class Table(NamedTuple):
-    """A kind of row: its name in the audit log, what users edit apart from the gateway, and its checks."""
+    """A kind of row: its name in the audit log, what users edit apart from the gateway, and its checks.
+
+    The checks of a table that ``is_batched`` see the earlier rows of a batch, or need none. Others go one by one.
+    """
 
     name: str
     fields: tuple[str, ...]
-    clean: Callable[[Any], None]
+    clean: Callable[[Any, SiteRows], None]
+    is_batched: bool = False
 
 
 TABLES: Final[Mapping[type[models.Model], Table]] = {
@@ -61,18 +69,23 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
             "dhcp_options",
         ),
         lan_checks.network_clean,
+        is_batched=True,
     ),
     DhcpReservation: Table(
         "dhcp_reservation",
         ("mac", "address", "name", "ipv6_suffix", "ipv6_open_ports"),
-        lan_checks.reservation_clean,
+        lambda row, _: lan_checks.reservation_clean(row),
     ),
     PortForward: Table(
         "port_forward",
         ("name", "via", "only_on", "protocol", "ports", "target", "target_port", "sources"),
-        lan_checks.forward_clean,
+        lambda row, _: lan_checks.forward_clean(row),
     ),
-    PublicAddress: Table("public_address", ("address", "uplink", "host", "open_ports"), public_address_clean),
+    PublicAddress: Table(
+        "public_address",
+        ("address", "uplink", "host", "open_ports"),
+        lambda row, _: public_address_clean(row),
+    ),
     LanSettings: Table(
         "lan_settings",
         (
@@ -89,42 +102,84 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
             "serves_time",
         ),
         lan_checks.settings_clean,
+        is_batched=True,
     ),
-    ZonePolicy: Table("zone_policy", ("name", "rules"), lan_checks.policy_clean),
+    ZonePolicy: Table(
+        "zone_policy", ("name", "rules"), lambda row, _: lan_checks.policy_clean(row), is_batched=True
+    ),
 }
 
 
-@recorded("row")
+class _Version(NamedTuple):
+    """A row with its fields before and after a write; ``None`` if it did not exist."""
+
+    row: Any
+    before: dict[str, Any] | None
+    after: dict[str, Any] | None
+
+    @property
+    def changed(self) -> list[str]:
+        """The fields that have new values."""
+        return [
+            name
+            for name, value in (self.after or {}).items()
+            if not self.before or value != self.before[name]
+        ]
+
+
 def lan_save(*, row: LanRow, fields: Mapping[str, Any], actor: Actor) -> LanRow:
-    """Create or change a row; fields that are left out stay.
+    """Create or change one row; see ``lan_rows_save``."""
+    lan_rows_save(changes=[(row, fields)], actor=actor)
+    return row
+
+
+@recorded(lambda changes, **_: [row for row, _ in changes])
+def lan_rows_save(*, changes: Sequence[LanChange], actor: Actor) -> None:
+    """Create or change rows of one table; fields that are left out stay.
 
     Raises:
-        InvalidInputError: names the field.
+        InvalidInputError: names the field. ``batch_write`` finds the row.
     """
-    table = TABLES[type(row)]
-    with validation_reported(row):
-        _lock(row, fields)
-        before = _audited(row) if row.pk else None
-        if before and "gateway" in fields and fields["gateway"] != getattr(row, "gateway", None):
-            raise InvalidInputError("gateway", "cannot be changed")
-        for name, value in fields.items():
-            setattr(row, name, value)
-        if not isinstance(row, ZonePolicy):
-            gateway_check(row.gateway)
-        table.clean(row)
+    model = type(changes[0][0])
+    with validation_reported(*(row for row, _ in changes)):
+        for batch in [changes] if TABLES[model].is_batched else ([change] for change in changes):
+            _lock(batch)
+            _batch_save(model, batch, actor)
+
+
+def _batch_save(model: type[LanRow], changes: Sequence[LanChange], actor: Actor) -> None:
+    befores = [_assign(row, fields) for row, fields in changes]
+    gateways = [row.gateway for row, _ in changes if not isinstance(row, ZonePolicy)]
+    gateway_check(*gateways)
+    site, versions = SiteRows({gateway.pk for gateway in gateways}), []
+    for (row, _), before in zip(changes, befores, strict=True):
+        TABLES[model].clean(row, site)
         fields_clean(row)
-        after = _audited(row)
-        changed = [name for name in after if not before or after[name] != before[name]]
-        with denials_checked(_denying_gateways(row, changed)):
-            row.save(update_fields=changed if before else None)
+        site.note(row)
+        versions.append(_Version(row, before, _audited(row)))
+    with denials_checked(_denying_gateways(versions, site)):
+        for version in versions:
+            if version.before:
+                version.row.save(update_fields=version.changed)
+        rows_insert([version.row for version in versions if not version.before])
+    for row, before, _ in versions:
         if isinstance(row, PortForward):
             forwards_check(row.gateway, row)
         if isinstance(row, LanSettings) and row.inbound_exceptions != (before or {}).get(
             "inbound_exceptions", []
         ):
             forwards_check(row.gateway)
-        _publish(row, before, after, actor)
-    return row
+    _publish(versions, actor)
+
+
+def _assign(row: LanRow, fields: Mapping[str, Any]) -> dict[str, Any] | None:
+    """Give a row new values, and return its former ones unless it is new."""
+    before = _audited(row) if row.pk else None
+    if before and "gateway" in fields and fields["gateway"] != getattr(row, "gateway", None):
+        raise InvalidInputError("gateway", "cannot be changed")
+    for name, value in fields.items():
+        setattr(row, name, value)
+    return before
 
 
 @recorded("row")
@@ -150,38 +205,43 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
             unused_check(row)
         before = _audited(row)
         type(row).objects.filter(pk=row.pk).delete()
-        _publish(row, before, None, actor)
+        _publish([_Version(row, before, None)], actor)
 
 
-def _denying_gateways(row: LanRow, changed: list[str]) -> list[int]:
-    """Return the gateways at which a change may deny more sources."""
-    if isinstance(row, ZonePolicy) and row.pk and "rules" in changed:
-        return list(row.users.values_list("gateway", flat=True))
-    if isinstance(row, LanSettings) and any(getattr(row, name) for name in _DENYING if name in changed):
-        return [row.gateway_id]
-    if isinstance(row, LanNetwork) and {"name", "address", "interface", "vlan"} & set(changed):
-        return [row.gateway_id] if LanSettings.objects.filter(gateway=row.gateway_id).exists() else []
-    return []
+def _denying_gateways(versions: Sequence[_Version], site: SiteRows) -> list[int]:
+    """Return the gateways at which changes may deny more sources."""
+    gateway_ids, policies = [], []
+    for row, changed in ((each.row, set(each.changed)) for each in versions):
+        if isinstance(row, ZonePolicy) and row.pk and "rules" in changed:
+            policies.append(row)
+        elif isinstance(row, LanSettings) and any(getattr(row, name) for name in _DENYING if name in changed):
+            gateway_ids.append(row.gateway_id)
+        elif isinstance(row, LanNetwork) and {"name", "address", "interface", "vlan"} & changed:
+            gateway_ids += [row.gateway_id] if row.gateway_id in site.settings else []
+    return [*gateway_ids, *_users_of(policies)]
 
 
-def _lock(row: LanRow, fields: Mapping[str, Any]) -> None:
-    """Only prefixes and public ports need the lock of all sites, which an import may hold for minutes."""
-    if isinstance(row, ZonePolicy | LanSettings):
-        return
-    if isinstance(row, LanNetwork):
-        is_shared = not row.pk or any(
-            fields.get(name, old) != old
-            for name, old in (("address", row.address), ("address6", row.address6))
-        )
-    else:
-        is_shared = isinstance(row, PortForward)
-    if is_shared:
+def _users_of(policies: Sequence[ZonePolicy]) -> list[int]:
+    return list(LanSettings.objects.filter(zone_policy__in=policies).values_list("gateway", flat=True))
+
+
+def _lock(changes: Sequence[LanChange]) -> None:
+    """Only prefixes and public ports need the lock of all sites, which an import may hold for long."""
+    gateways = [
+        fields.get("gateway", row.gateway_id)
+        for row, fields in changes
+        if not isinstance(row, ZonePolicy | LanSettings)
+    ]
+    if any(_is_shared(row, fields) for row, fields in changes):
         routing_lock()
-    list(
-        LanNetwork.objects.select_for_update(no_key=True)
-        .filter(gateway=fields.get("gateway", row.gateway_id))
-        .values("pk")
-    )
+    list(LanNetwork.objects.select_for_update(no_key=True).filter(gateway__in=gateways).values("pk"))
+
+
+def _is_shared(row: LanRow, fields: Mapping[str, Any]) -> bool:
+    if isinstance(row, LanNetwork):
+        addresses = {"address": row.address, "address6": row.address6}
+        return not row.pk or any(fields.get(name, old) != old for name, old in addresses.items())
+    return isinstance(row, PortForward)
 
 
 def _audited(row: LanRow) -> dict[str, Any]:
@@ -189,45 +249,52 @@ def _audited(row: LanRow) -> dict[str, Any]:
     return {name: str(value) if isinstance(value, models.Model) else value for name, value in values.items()}
 
 
-def _publish(row: LanRow, before: dict[str, Any] | None, after: dict[str, Any] | None, actor: Actor) -> None:
-    if before == after:
+def _publish(versions: Sequence[_Version], actor: Actor) -> None:
+    """Audit the rows of one table that differ, and update what follows from them."""
+    if not (versions := [each for each in versions if each.before != each.after]):
         return
-    verb = "create" if before is None else "delete" if after is None else "update"
-    subject = row.name if isinstance(row, ZonePolicy) else row.gateway.name
-    audit_record(
-        actor=actor,
-        action=f"wan.{TABLES[type(row)].name}_{verb}",
-        subject=subject,
-        before=before,
-        after=after,
+    model, rows = type(versions[0].row), [each.row for each in versions]
+    audited = (
+        AuditedChange(
+            f"wan.{TABLES[model].name}", row.name if model is ZonePolicy else row.gateway.name, before, after
+        )
+        for row, before, after in versions
     )
-    if isinstance(row, ZonePolicy):
-        with_standbys_mark(list(row.users.values_list("gateway", flat=True)))
+    changes_audit(audited, actor)
+    if model is ZonePolicy:
+        with_standbys_mark(_users_of(rows))
         return
-    with_standbys_mark([row.gateway_id])
-    if isinstance(row, LanNetwork):
-        _subnets_update(row.gateway, actor, is_deleted=after is None)
-        defer(policy_users_mark, [row.gateway_id])
-    if isinstance(row, LanNetwork) or any(
-        each and each.get("via") == HEADQUARTERS for each in (before, after)
-    ):
-        defer(with_peers_mark, [row.gateway_id])
-    if isinstance(row, LanSettings) and not row.counts_usage:
-        host_records_delete(row.gateway_id)
+    gateway_ids = {row.gateway_id for row in rows}
+    with_standbys_mark(gateway_ids)
+    if model is LanNetwork:
+        _subnets_update(gateway_ids, actor, is_deleted=versions[0].after is None)
+        defer(policy_users_mark, gateway_ids)
+    sides = (fields for each in versions for fields in (each.before, each.after) if fields)
+    if model is LanNetwork or any(fields.get("via") == HEADQUARTERS for fields in sides):
+        defer(with_peers_mark, gateway_ids)
+    for row in rows:
+        if isinstance(row, LanSettings) and not row.counts_usage:
+            host_records_delete(row.gateway_id)
 
 
-def _subnets_update(gateway: Device, actor: Actor, *, is_deleted: bool) -> None:
-    """Give a branch's site pairs the virtual subnets of its networks."""
-    for pair in gateway.pairs_a.all():
-        try:
-            pair_save(pair=pair, actor=actor)
-        except InvalidInputError as error:
-            if is_deleted and error.field == "virtual_subnets":
-                raise InvalidInputError(
-                    "", f"is the only network of site pair {pair}: add another one first"
-                ) from error
-            is_overlap = error.field == "networks.prefix"
-            field = ("address6" if ":" in error.limit.partition(" ")[0] else "address") if is_overlap else ""
+def _subnets_update(gateway_ids: set[int], actor: Actor, *, is_deleted: bool) -> None:
+    """Give the site pairs of branches the virtual subnets of their networks."""
+
+    def write(pairs: Sequence[SitePair]) -> list[SitePair]:
+        return pairs_save(changes=[PairChange(pair) for pair in pairs], actor=actor)
+
+    def reject(pair: SitePair, error: InvalidInputError) -> None:
+        if is_deleted and error.field == "virtual_subnets":
             raise InvalidInputError(
-                field, error.limit.replace("virtual subnets", "the networks of all sites")
+                "", f"is the only network of site pair {pair}: add another one first"
             ) from error
+        is_overlap = error.field == "networks.prefix"
+        field = ("address6" if ":" in error.limit.partition(" ")[0] else "address") if is_overlap else ""
+        raise InvalidInputError(
+            field, error.limit.replace("virtual subnets", "the networks of all sites")
+        ) from error
+
+    pairs = SitePair.objects.filter(gateway_a__in=gateway_ids).select_related(
+        "gateway_a", "gateway_b", "settings"
+    )
+    batch_write(list(pairs), write, reject)

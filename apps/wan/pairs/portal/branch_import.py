@@ -18,7 +18,6 @@ from nfvportal.portal.jobs.runner import JobHandle
 from nfvportal.portal.jobs.services import job_start
 
 KIND: Final = "wan.import_branches"
-CHECKPOINT_EVERY: Final = 25
 NEXT_STEPS: Final = (
     {"label": "Get enrolment commands", "url": "/devices/enrolment/"},
     {"label": "Show site pairs", "url": "/wan/"},
@@ -48,11 +47,11 @@ def _import(job: JobHandle) -> None:
     branches = [validated(serializer, body) for body in json.loads(job.params["branches"])]
     lines = json.loads(job.params.get("lines", "[]"))
     with bulk_changes():
-        for done, _ in enumerate(branches_create(branches=branches, actor=job.user, lines=lines), 1):
+        done = 0
+        for pairs in branches_create(branches=branches, actor=job.user, lines=lines):
+            done += len(pairs)
             job.progress(done / (len(branches) + 1), f"Adding branches: {done:,} of {len(branches):,}")
-            if done % CHECKPOINT_EVERY == 0:
-                job.checkpoint()
-        job.checkpoint()
+            job.checkpoint()
         audit_record(
             actor=job.user, action=KIND, subject=job.id, before=None, after={"created": len(branches)}
         )

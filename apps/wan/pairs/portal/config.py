@@ -6,18 +6,17 @@ from operator import itemgetter
 from typing import Any
 
 from django import forms
-from django.db.models import QuerySet
+from django.db.models import Prefetch, QuerySet
 from rest_framework import serializers
 
 from apps.wan.formats.pair_spec import MAX_SUBNETS
-from apps.wan.gateway.portal.specs import described_pairs
 from apps.wan.internet.engine.policy import HEADQUARTERS
 from apps.wan.internet.portal.models import GATEWAY_SETTINGS
 from apps.wan.internet.portal.specs import pair_access, uses_mode
 from apps.wan.pairs.portal.default_subnets import defaults_choose
-from apps.wan.pairs.portal.models import PAIR_SETTINGS, SitePair
+from apps.wan.pairs.portal.models import PAIR_SETTINGS, SitePair, VirtualSubnet, WanLink
 from apps.wan.pairs.portal.serializers import SitePairSerializer, StandbySerializer
-from apps.wan.pairs.portal.services import alternatives_of, pair_delete, pair_fields, pair_fields_save
+from apps.wan.pairs.portal.services import alternatives_of, pair_change, pair_delete, pair_fields, pairs_save
 from apps.wan.shared.portal import form_rows as rows
 from apps.wan.shared.portal.columns import steps_of
 from apps.wan.shared.portal.gateway_section import GatewaySection
@@ -29,7 +28,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.values import parse_flag, parse_whole
 from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.config.schema import object_schema
-from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.config.section import BatchSection, Data
 from nfvportal.portal.inventory.guided_form import port_input
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
@@ -38,7 +37,7 @@ MAX_INDEX = 255
 ROUTER_IDS = range(128, 256)
 
 
-class SitePairs(Section):
+class SitePairs(BatchSection):
     """Site pairs with their links, virtual subnets and options."""
 
     serializer = SitePairSerializer
@@ -70,8 +69,11 @@ class SitePairs(Section):
     loses = "failover history and bandwidth reservations"
 
     def rows(self) -> QuerySet[SitePair]:
-        """Return all site pairs."""
-        return described_pairs()
+        """Return all site pairs, with what ``pair_fields`` reads."""
+        return SitePair.objects.select_related("settings", "gateway_a", "gateway_b").prefetch_related(
+            Prefetch("links", WanLink.objects.select_related("link")),
+            Prefetch("subnets", VirtualSubnet.objects.select_related("home__link")),
+        )
 
     def expand(self, row: SitePair | None, data: Data) -> Data:
         """Complete the virtual subnets, which may be plain prefixes."""
@@ -89,12 +91,13 @@ class SitePairs(Section):
             return sorted(value, key=itemgetter("index"))
         return super().normalise(name, value)
 
-    def save(self, row: SitePair | None, fields: Data) -> SitePair:
-        """Save the pair with its links and subnets, and warn of new options that a gateway cannot provide."""
-        needed_before = pair_needs(row) if row else ()
-        pair = pair_fields_save(entity=row or SitePair(), fields=fields, actor=self.actor)
-        self.warnings += enabling_warnings(pair, needed_before)
-        return pair
+    def save_all(self, changes: Sequence[tuple[SitePair | None, Data]]) -> list[SitePair]:
+        """Save pairs with their links and subnets, and warn of new options that a gateway cannot provide."""
+        needed_before = [pair_needs(row) if row else () for row, _ in changes]
+        wanted = [pair_change(row or SitePair(), fields) for row, fields in changes]
+        pairs = pairs_save(changes=wanted, actor=self.actor)
+        self.warnings += enabling_warnings(zip(pairs, needed_before, strict=True))
+        return pairs
 
     def delete(self, row: SitePair) -> None:
         """Delete the pair."""

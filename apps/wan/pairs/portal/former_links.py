@@ -4,8 +4,7 @@ from collections.abc import Iterable, Sequence
 
 from django.utils import timezone
 
-from apps.wan.pairs.portal.models import FailoverEvent, FormerLink, SitePair, WanLink
-from nfvportal.portal.inventory.models import Link
+from apps.wan.pairs.portal.models import FailoverEvent, FormerLink, WanLink
 
 
 def links_remember(*, rows: Iterable[WanLink]) -> None:
@@ -30,12 +29,16 @@ def links_remember(*, rows: Iterable[WanLink]) -> None:
         FormerLink.objects.update_or_create(pk=row.pk, defaults=values)
 
 
-def links_joining(*, pair: SitePair, links: Sequence[Link]) -> list[WanLink]:
-    """Return unsaved rows for links that join a pair; one that was at the site before goes on with its history."""
-    if not links:
-        return []
-    former = FormerLink.objects.filter(site=pair.gateway_a.site_id, name__in=[link.name for link in links])
-    numbers = dict(former.order_by("left_at").values_list("name", "pk"))
+def histories_resume(rows: Sequence[WanLink]) -> None:
+    """Give unsaved rows the numbers that their links had at the same site before, and with them their history."""
+    by_place = {(row.pair.gateway_a.site_id, row.link.name): row for row in rows}
+    former = FormerLink.objects.filter(
+        site__in={site for site, _ in by_place}, name__in={name for _, name in by_place}
+    )
+    numbers = {
+        (site, name): pk for site, name, pk in former.order_by("left_at").values_list("site", "name", "pk")
+    }
     used = set(WanLink.objects.order_by().filter(pk__in=numbers.values()).values_list("pk", flat=True))
-    free = {name: number for name, number in numbers.items() if number not in used}
-    return [WanLink(pk=free.get(link.name), pair=pair, link=link) for link in links]
+    for place in by_place.keys() & numbers.keys():
+        if numbers[place] not in used:
+            by_place[place].pk = numbers[place]

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from apps.wan.gateway.portal.specs import interfaces_of, proxy_addresses
 from apps.wan.internet.portal.specs import is_internet_link
-from apps.wan.pairs.portal.lines import other_lines, spares_add
+from apps.wan.pairs.portal.lines import other_lines, spares_of
 from apps.wan.pairs.portal.mapping import end_at
 from apps.wan.pairs.portal.models import PAIR_SETTINGS, SitePair
 from apps.wan.pairs.portal.services import alternatives_of, pair_save
@@ -44,7 +44,7 @@ def headquarters_add(
         first.headquarters_rank = first.headquarters_rank or 1
         first = pair_save(pair=first, actor=actor)
         _routing_copy(first, endpoint, actor)
-        ports, links, spares = TunnelPorts(), {}, []
+        ports, links, spares = TunnelPorts(), {}, list[Link]()
         for old in uplinks:
             link = Link(
                 name=f"{old.name}-{hub.site.name}",
@@ -55,7 +55,10 @@ def headquarters_add(
                 **{name: getattr(old, name) for name in PROVIDER_FIELDS},
             )
             links[old.name] = entity_save(entity=link, actor=actor)
-            spares += spares_add(link, other_lines(endpoint), ports, actor)
+            spares += (
+                entity_save(entity=each, actor=actor)
+                for each in spares_of(link, other_lines(endpoint), ports)
+            )
         avoids = (item.partition("=") for item in first.class_avoids)
         pair = SitePair(
             name=f"{first.name}-{hub.site.name}".replace(".", "-"),

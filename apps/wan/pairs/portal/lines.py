@@ -17,7 +17,6 @@ from apps.wan.uplinks.portal.models import PROVIDER_FIELDS, Uplink
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.section import Data, Edit
 from nfvportal.portal.inventory.models import Device, Interface, Link
-from nfvportal.portal.inventory.services import Actor, entity_save
 from nfvportal.portal.inventory.tunnel_ports import TunnelPorts
 
 MAX_GATEWAYS_OFFERED: Final = 200
@@ -60,10 +59,10 @@ def other_lines(end: Interface) -> list[Interface]:
     return [each for each in reachable_lines(end.device) if each != end] if is_uplink else []
 
 
-def spares_add(link: Link, lines: Iterable[Interface], ports: TunnelPorts, actor: Actor) -> list[Link]:
-    """Add a link to each of some further lines of a headquarters. ``link`` begins at the branch."""
+def spares_of(link: Link, lines: Iterable[Interface], ports: TunnelPorts) -> list[Link]:
+    """Return an unsaved link to each of some further lines of a headquarters. ``link`` begins at the branch."""
     values = {name: getattr(link, name) for name in ("kind", "a", *PROVIDER_FIELDS)}
-    spares = (
+    return [
         Link(
             name=f"{link.name[:48]}-{line.name}".lower(),
             b=line,
@@ -71,8 +70,7 @@ def spares_add(link: Link, lines: Iterable[Interface], ports: TunnelPorts, actor
             **values,
         )
         for line in lines
-    )
-    return [entity_save(entity=each, actor=actor) for each in spares]
+    ]
 
 
 class TunnelEdits:

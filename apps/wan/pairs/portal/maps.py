@@ -34,11 +34,14 @@ def map_replan(*, pair_id: int, reason: str, actor: str = GATEWAYS) -> MapEpoch 
         return _epoch_start(pair, mapping, reason=reason, actor=actor)
 
 
-def map_follow(*, pair: SitePair, reason: str) -> None:
-    """Do ``map_replan`` for a row of ``described_pairs`` that this transaction has locked and just read."""
-    prefetch_related_objects(list(pair.links.all()), "states")
-    if (mapping := planned_map(pair)) != pair.riding:
-        _epoch_start(pair, mapping, reason=reason, actor=GATEWAYS)
+def maps_follow(reasons: Mapping[SitePair, str]) -> None:
+    """Do ``map_replan`` for rows of ``described_pairs`` that this transaction has locked and just read."""
+    prefetch_related_objects([row for pair in reasons for row in pair.links.all()], "states")
+    planned = ((pair, planned_map(pair)) for pair in reasons)
+    if epochs := [
+        _next_epoch(pair, new, reasons[pair], GATEWAYS) for pair, new in planned if new != pair.riding
+    ]:
+        _epochs_start(epochs)
 
 
 def maps_compare(pairs: Iterable[SitePair], reasons: Mapping[int, str], *, reason: str) -> None:

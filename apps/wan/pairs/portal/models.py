@@ -1,6 +1,6 @@
 """Site pairs, their links and what happens to them."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -23,7 +23,7 @@ from apps.wan.shared.portal.validators import (
     validate_prefix,
     validate_prefixes,
 )
-from apps.wan.standby.portal.models import Standby
+from apps.wan.standby.portal.models import standbys_among
 from apps.wan.uplinks.portal.models import Uplink
 from apps.wan.uplinks.settings import UPLINKS
 from nfvportal.portal.inventory.models import Device, Link, Site
@@ -129,8 +129,8 @@ class SitePair(BondingSettings):
     def __str__(self) -> str:
         return self.name
 
-    def clean(self) -> None:
-        """Refuse gateways that are one, or that no agent would probe for."""
+    def clean(self, standby_ids: Collection[int] | None = None) -> None:
+        """Refuse gateways that are one, or that no agent would probe for. Its standbys are read unless given."""
         for each in self._meta.fields:
             if each.blank and each.has_default():
                 setattr(self, each.name, getattr(self, each.name) or each.get_default())
@@ -139,9 +139,11 @@ class SitePair(BondingSettings):
             return  # the field says so itself
         if self.gateway_a_id == self.gateway_b_id:
             raise ValidationError({"gateway_b": "must differ from the branch gateway"})
+        if standby_ids is None:
+            standby_ids = standbys_among(gateways.values())
         for field in gateways:
             device = getattr(self, field)
-            if Standby.objects.filter(device=device).exists():
+            if device.pk in standby_ids:
                 raise ValidationError({field: f"{device.name} is a standby gateway: select its primary"})
             if "wan.gateway" not in device.roles:
                 raise ValidationError(

@@ -1,6 +1,6 @@
 """Site pairs with their links and virtual subnets: checked, saved and deleted as one."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -17,7 +17,6 @@ from apps.wan.firewall.portal.services import (
     tunnel_ends,
     uplinks_keep,
 )
-from apps.wan.formats.gateway_spec import MAX_PAIRS
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER, MAX_RANK
 from apps.wan.forwards.portal.services import forwards_check
 from apps.wan.gateway.portal.specs import (
@@ -28,26 +27,26 @@ from apps.wan.gateway.portal.specs import (
 from apps.wan.internet.portal.models import GATEWAY_SETTINGS
 from apps.wan.internet.portal.services import backhaul_end, branch_settings_save, settings_fields
 from apps.wan.internet.portal.specs import is_internet_link
-from apps.wan.pairs.portal.announcements import announce_pair, announce_removed
-from apps.wan.pairs.portal.former_links import links_joining, links_remember
-from apps.wan.pairs.portal.maps import map_follow
+from apps.wan.pairs.portal.announcements import announce_pairs, announce_removed
+from apps.wan.pairs.portal.checks import avoids_check, capacity_check, link_ports_check, links_check
+from apps.wan.pairs.portal.drafts import Draft, PairChange, Subnet, gateways_of
+from apps.wan.pairs.portal.former_links import histories_resume, links_remember
+from apps.wan.pairs.portal.maps import maps_follow
 from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, WanLink
 from apps.wan.pairs.portal.probe_keys import new_probe_key
-from apps.wan.pairs.portal.subnets import Subnet as Subnet
-from apps.wan.pairs.portal.subnets import subnets_check, subnets_of, with_automatic
+from apps.wan.pairs.portal.subnets import automatic_add, subnets_check, subnets_of
 from apps.wan.pairs.settings import DIRECT_PROBE_INTERVAL_MS, INTERNET_PROBE_INTERVAL_MS
 from apps.wan.routing.portal.site_routes import policy_users_mark, site_routes_refresh
+from apps.wan.standby.portal.models import standbys_among
 from apps.wan.standby.portal.services import with_standbys_mark
 from apps.wan.uplinks.portal.services import tunnels_place
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.probe_codec import MAX_LINKS
-from nfvportal.plugins import PortUse
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.audit.services import AuditedChange, audit_record, changes_audit
+from nfvportal.portal.base.bulk_sql import grouped, rows_insert
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.models import Device, Link
-from nfvportal.portal.inventory.ports import ports_check
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 from nfvportal.portal.inventory.site_networks import denials_checked
 
@@ -57,7 +56,6 @@ OWN_FIELDS: Final = tuple(
 )
 
 
-@recorded("pair")
 def pair_save(
     *,
     pair: SitePair,
@@ -66,87 +64,136 @@ def pair_save(
     settings: Mapping[str, Any] | None = None,
     actor: Actor,
 ) -> SitePair:
-    """Create or change a site pair.
+    """Create or change one site pair; see ``PairChange`` and ``pairs_save``."""
+    return pairs_save(changes=[PairChange(pair, links, subnets, settings or {})], actor=actor)[0]
 
-    Args:
-        links: all that it shall have; of one that is missing only reports still know. ``None``: they stay as they are.
-        subnets: likewise, apart from the automatic ones.
-        settings: new values of the branch's WAN settings.
+
+@recorded(lambda changes, **_: [change.pair for change in changes])
+def pairs_save(*, changes: Sequence[PairChange], actor: Actor) -> list[SitePair]:
+    """Create or change site pairs, and return their rows of ``described_pairs``.
 
     Raises:
-        InvalidInputError: names the field, e.g. ``links[1]`` or ``virtual_subnets[0].prefix``.
+        InvalidInputError: names the field, e.g. ``links[1]`` or ``virtual_subnets[0].prefix``. ``batch_write`` finds
+            the pair.
     """
-    with validation_reported(pair):
-        others, is_new = alternatives_of(pair, is_locked=True), pair.pk is None
-        saved = _pair_save(pair, links, subnets, settings or {}, others, actor)
-        for other in others:
-            _follow(other, saved, actor)
-        if pair.headquarters_rank or not is_new:
-            forwards_check(saved.gateway_a)
+    pairs, saved = [change.pair for change in changes], dict[int, SitePair]()
+    with validation_reported(*pairs):
+        with_forwards = [pair.gateway_a_id for pair in pairs if pair.headquarters_rank or pair.pk]
+        for part in _rounds(changes, _lock(pairs)):
+            others = _alternatives([change.pair for change in part])
+            rows = _round_save(part, others, actor)
+            for at in range(max(map(len, others))):
+                leaders = {each[at]: row for each, row in zip(others, rows, strict=True) if at < len(each)}
+                _follow(leaders, actor)
+            saved |= {row.pk: row for row in rows}
+        for gateway in Device.objects.filter(pk__in=with_forwards).exclude(port_forwards=None):
+            forwards_check(gateway)
+    return [saved[pair.pk] for pair in pairs]
+
+
+def _lock(pairs: Sequence[SitePair]) -> dict[int, int]:
+    """Lock some pairs and their alternatives; return the stored branch of each."""
+    ranked = Q(
+        gateway_a__in=[pair.gateway_a_id for pair in pairs if pair.headquarters_rank], headquarters_rank__gt=0
+    )
+    rows = SitePair.objects.filter(Q(pk__in=[pair.pk for pair in pairs if pair.pk]) | ranked)
+    return dict(rows.order_by("pk").select_for_update().values_list("pk", "gateway_a"))
+
+
+def _rounds(changes: Sequence[PairChange], stored_branches: Mapping[int, int]) -> list[list[PairChange]]:
+    """Divide changes so that those of a round share only headquarters. The others keep their order."""
+    rounds = defaultdict[int, list[PairChange]](list)
+    # By gateway, the number of its last round.
+    as_branch, as_hub = Counter[int](), Counter[int]()
+    for change in changes:
+        pair = change.pair
+        branches = {pair.gateway_a_id, stored_branches.get(pair.pk, pair.gateway_a_id)}
+        number = 1 + max(as_branch[pair.gateway_b_id], *(max(as_branch[pk], as_hub[pk]) for pk in branches))
+        for pk in branches:
+            as_branch[pk] = number
+        as_hub[pair.gateway_b_id] = max(as_hub[pair.gateway_b_id], number)
+        rounds[number].append(change)
+    return list(rounds.values())
+
+
+def alternatives_of(pair: SitePair) -> list[SitePair]:
+    """Return the pairs to the branch's other headquarters, if this one has a rank."""
+    return _alternatives([pair])[0]
+
+
+def _alternatives(pairs: Sequence[SitePair]) -> list[list[SitePair]]:
+    branches = [pair.gateway_a_id for pair in pairs if pair.headquarters_rank]
+    rows = described_pairs().filter(gateway_a__in=branches, headquarters_rank__gt=0) if branches else ()
+    ranked = grouped(rows, "gateway_a_id")
+    return [[each for each in ranked[pair.gateway_a_id] if each != pair] for pair in pairs]
+
+
+def _round_save(
+    changes: Sequence[PairChange], others: Sequence[Sequence[SitePair]], actor: Actor
+) -> list[SitePair]:
+    """Save pairs that share only headquarters. ``others`` has the alternatives of each."""
+    pairs = [change.pair for change in changes]
+    stored = described_pairs().in_bulk([pair.pk for pair in pairs if pair.pk])
+    standby_ids = standbys_among(gateways_of(pairs))
+    drafts = []
+    for change, alternatives in zip(changes, others, strict=True):
+        fields_clean(change.pair, standby_ids=standby_ids)
+        drafts.append(_draft_of(change, stored.get(change.pair.pk), alternatives))
+    automatic_add(drafts)
+    before = {pk: pair_fields(row) for pk, row in stored.items()}
+    with denials_checked([draft.pair.gateway_a_id for draft in drafts if _is_renumbered(draft)]):
+        _check(drafts)
+        _rows_save(drafts)
+        _subnets_save(drafts, _links_save(drafts))
+    found = described_pairs().in_bulk([pair.pk for pair in pairs])
+    saved = [found[pair.pk] for pair in pairs]
+    changes_audit(
+        (AuditedChange("wan.pair", row.name, before.get(row.pk), pair_fields(row)) for row in saved), actor
+    )
+    _publish(saved, stored)
     return saved
 
 
-def alternatives_of(pair: SitePair, *, is_locked: bool = False) -> list[SitePair]:
-    """Return the pairs to the branch's other headquarters, if this one has a rank."""
-    if not pair.headquarters_rank:
-        return []
-    ranked = Q(gateway_a=pair.gateway_a_id, headquarters_rank__gt=0)
-    if is_locked:
-        list(SitePair.objects.filter(ranked).order_by("pk").select_for_update().values_list("pk"))
-    return list(described_pairs().filter(ranked).exclude(pk=pair.pk))
-
-
-def _pair_save(
-    pair: SitePair,
-    links: Sequence[Link] | None,
-    subnets: Sequence[Subnet] | None,
-    settings: Mapping[str, Any],
-    others: Sequence[SitePair],
-    actor: Actor,
-) -> SitePair:
-    stored = None
-    if pair.pk is not None and SitePair.objects.select_for_update().filter(pk=pair.pk).exists():
-        stored = described_pairs().get(pk=pair.pk)
-    before = pair_fields(stored) if stored else None
+def _draft_of(change: PairChange, stored: SitePair | None, others: Sequence[SitePair]) -> Draft:
+    """Fill in what a change leaves out."""
+    pair, links, subnets = change.pair, change.links, change.subnets
     links = [row.link for row in stored.links.all()] if links is None and stored else links or []
     subnets = subnets_of(stored) if subnets is None and stored else subnets or []
-    pair.probe_key_sealed = pair.probe_key_sealed or new_probe_key()
-    fields_clean(pair)
     if others and not (stored and stored.headquarters_rank):
-        subnets = _join(pair, subnets, others[0])
-    subnets = with_automatic(pair, subnets, links, subnets_of(stored, is_automatic=True) if stored else ())
-    _ports_check(pair, set(links) - {row.link for row in stored.links.all()} if stored else set(links))
-    is_renumbered = stored and {each.prefix for each in subnets} != {
-        each.prefix for each in stored.subnets.all()
-    }
-    with denials_checked([pair.gateway_a_id] if is_renumbered else []):
-        _row_save(pair, stored, links, subnets, settings)
-        _parts_save(pair, stored, links, subnets)
-    saved = described_pairs().get(pk=pair.pk)
-    after = pair_fields(saved)
-    if before != after:
-        action = "wan.pair_update" if before else "wan.pair_create"
-        audit_record(actor=actor, action=action, subject=pair.name, before=before, after=after)
-    map_follow(pair=saved, reason="site pair changed" if before else "initial map")
-    if stored and stored.name != saved.name:
-        announce_removed(stored.name)
-    announce_pair(saved)
-    ends = [*_ends(saved, 1), *(_ends(stored, -1) if stored else ())]
+        subnets = _join(subnets, others)
+    pair.probe_key_sealed = pair.probe_key_sealed or new_probe_key()
+    given: object = pair.probe_interval_ms  # an expression until a new pair has one
+    if not isinstance(given, int | float):
+        pair.probe_interval_ms = default_probe_interval_ms(links)
+    return Draft(pair, links, subnets, change.settings, stored)
+
+
+def _is_renumbered(draft: Draft) -> bool:
+    prefixes = {each.prefix for each in draft.subnets}
+    return draft.stored is not None and prefixes != {each.prefix for each in draft.stored.subnets.all()}
+
+
+def _publish(saved: Sequence[SitePair], stored: Mapping[int, SitePair]) -> None:
+    """Plan the maps of saved pairs, and tell pages and gateways."""
+    maps_follow({pair: "site pair changed" if pair.pk in stored else "initial map" for pair in saved})
+    announce_pairs(saved)
+    ends, rerouted, lost, moved = list[_End](), list[int](), set[tuple[int, str]](), set[tuple[int, str]]()
+    for pair in saved:
+        old = stored.get(pair.pk)
+        if old and old.name != pair.name:
+            announce_removed(old.name)
+        own = [*_ends(pair, 1), *(_ends(old, -1) if old else ())]
+        ends += own
+        if not old or _routed(old) != _routed(pair):
+            rerouted += (end.gateway_id for end in own)
+            earlier = _networks(old) if old else set()
+            lost |= earlier - _networks(pair)
+            moved |= earlier ^ _networks(pair)
     defer(_affected_mark, ends)
-    if not stored or _routed(stored) != _routed(saved):  # it takes the lock of all sites
-        defer(site_routes_refresh, [end.gateway_id for end in ends])
-        earlier = _networks(stored) if stored else set()
-        former_networks_keep(earlier - _networks(saved))
-        defer(other_branches_mark, _networks(saved) ^ earlier)
-    return saved
-
-
-def _ports_check(pair: SitePair, added: set[Link]) -> None:
-    for gateway in (pair.gateway_a, pair.gateway_b) if added else ():
-        uses = (
-            PortUse(end.name) for link in added for end in (link.a, link.b) if end.device_id == gateway.pk
-        )
-        ports_check("links", gateway, uses, app="wan")
+    if rerouted:  # it takes the lock of all sites
+        defer(site_routes_refresh, rerouted)
+        former_networks_keep(lost)
+        defer(other_branches_mark, moved)
 
 
 def _routed(pair: SitePair) -> tuple[object, ...]:
@@ -162,58 +209,61 @@ def _networks(pair: SitePair) -> set[tuple[int, str]]:
     return {(pair.gateway_b_id, each.prefix) for each in pair.subnets.all() if each.origin != each.PROXY}
 
 
-def _join(pair: SitePair, subnets: Sequence[Subnet], other: SitePair) -> Sequence[Subnet]:
+def _join(subnets: Sequence[Subnet], others: Sequence[SitePair]) -> Sequence[Subnet]:
     """Return the subnets of a pair that gets its rank: those of the branch's other headquarters."""
-    if len(alternatives_of(pair)) >= MAX_RANK:
+    if len(others) >= MAX_RANK:
         raise InvalidInputError("headquarters_rank", f"a branch can have at most {MAX_RANK} headquarters")
-    shared = [replace(each, home=None) for each in subnets_of(other)]
+    shared = [replace(each, home=None) for each in subnets_of(others[0])]
     if subnets and {each.prefix for each in subnets} != {each.prefix for each in shared}:
-        raise InvalidInputError("virtual_subnets", f"must be empty, or equal those of site pair {other}")
+        raise InvalidInputError("virtual_subnets", f"must be empty, or equal those of site pair {others[0]}")
     return subnets or shared
 
 
-@recorded("other")
-def _follow(other: SitePair, saved: SitePair, actor: Actor) -> None:
-    """Give another headquarters of the branch the subnets of a pair."""
-    homes = {each.prefix: each.home for each in subnets_of(other)}
-    subnets = [replace(each, home=homes.get(each.prefix)) for each in subnets_of(saved)]
+@recorded(lambda leaders, **_: list(leaders))
+def _follow(leaders: Mapping[SitePair, SitePair], actor: Actor) -> None:
+    """Give pairs the subnets of an alternative that has just been saved."""
+    changes = []
+    for other, saved in leaders.items():
+        homes = {each.prefix: each.home for each in subnets_of(other)}
+        subnets = [replace(each, home=homes.get(each.prefix)) for each in subnets_of(saved)]
+        changes.append(PairChange(other, subnets=subnets))
     try:
-        _pair_save(other, None, subnets, {}, (), actor)
+        for part in _rounds(changes, {}):
+            _round_save(part, [()] * len(part), actor)
     except InvalidInputError as error:
-        raise InvalidInputError(error.field, f"{error.limit} (at site pair {other})") from error
+        raise InvalidInputError(error.field, f"{error.limit} (at site pair {changes[0].pair})") from error
 
 
-def _row_save(
-    pair: SitePair,
-    stored: SitePair | None,
-    links: Sequence[Link],
-    subnets: Sequence[Subnet],
-    settings: Mapping[str, Any],
-) -> None:
-    """Check a pair with its links and subnets, and save its own row and its branch's settings."""
-    given: object = pair.probe_interval_ms  # an expression until a new pair has one
-    if not isinstance(given, int | float):
-        pair.probe_interval_ms = default_probe_interval_ms(links)
+def _check(drafts: Sequence[Draft]) -> None:
+    """Check pairs with their links and subnets, and save their branches' settings."""
+    for draft in drafts:
+        link_ports_check(draft)
     try:
-        links_check(pair, links)
-        subnets_check(pair, subnets, links)
-        avoids_check(pair, links)
-        branch_settings_save(pair, stored, settings, has_tunnel=any(map(is_internet_link, links)))
+        links_check(drafts)
+        subnets_check(drafts)
+        for draft in drafts:
+            avoids_check(draft)
+        branch_settings_save(drafts)
     except InvalidInputError:
-        pair.validate_unique()  # of a pair that is added twice, the name says more than its links
+        drafts[0].pair.validate_unique()  # of a pair that is added twice, the name says more than its links
         raise
-    held = (stored.gateway_a_id, stored.gateway_b_id) if stored else ()
     for field in ("gateway_a", "gateway_b"):
-        if (gateway := getattr(pair, field)).pk not in held:
-            capacity_check(field, gateway)
-    if stored:
-        pair.save(update_fields=[*OWN_FIELDS, "settings", "carries_internet"])
-        return
-    pair.pk = _free_number()
+        ends = ((getattr(draft.pair, field), gateways_of(filter(None, [draft.stored]))) for draft in drafts)
+        capacity_check(field, [gateway for gateway, held in ends if gateway.pk not in held])
+
+
+def _rows_save(drafts: Sequence[Draft]) -> None:
+    for draft in drafts:
+        if draft.stored:
+            draft.pair.save(update_fields=[*OWN_FIELDS, "settings", "carries_internet"])
+    new = [draft.pair for draft in drafts if not draft.stored]
+    for pair, number in zip(new, _free_numbers(len(new)) if new else (), strict=True):
+        pair.pk = number
     try:
-        pair.save(force_insert=True)
+        rows_insert(new)
     except IntegrityError:
-        pair.pk = None
+        for pair in new:
+            pair.pk = None
         raise
 
 
@@ -222,48 +272,43 @@ def default_probe_interval_ms(links: Sequence[Link]) -> int:
     return INTERNET_PROBE_INTERVAL_MS if any(map(is_internet_link, links)) else DIRECT_PROBE_INTERVAL_MS
 
 
-def capacity_check(field: str, gateway: Device, added_count: int = 1) -> None:
-    """Reject more site pairs than an agent accepts: it would reject its whole configuration.
-
-    Raises:
-        InvalidInputError: names ``field``.
-    """
-    count = SitePair.objects.filter(Q(gateway_a=gateway) | Q(gateway_b=gateway)).count() + added_count
-    if count > MAX_PAIRS:
-        limit = f"{gateway} would have {count:,} site pairs, and a gateway serves at most {MAX_PAIRS:,}"
-        raise InvalidInputError(field, f"{limit}; distribute the branches over several headquarters gateways")
-
-
-def _free_number() -> int:
-    """Return the id of a new pair. Agents derive routing tables from it, and accept 16 bits.
+def _free_numbers(count: int) -> list[int]:
+    """Return the ids of new pairs. Agents derive routing tables from them, and accept 16 bits.
 
     Previews and failed imports consume the sequence too. Once it has passed the limit, unused numbers are taken.
     """
     with connection.cursor() as cursor:
-        cursor.execute("SELECT nextval(pg_get_serial_sequence('wan_sitepair', 'id'))")
-        number: int = cursor.fetchone()[0]
-        if number <= MAX_PAIR_NUMBER:
-            return number
-        start = number % MAX_PAIR_NUMBER
         cursor.execute(
-            "SELECT (%(start)s + step) %% %(most)s + 1 FROM generate_series(0, %(most)s - 1) AS step WHERE "
-            "(SELECT id FROM wan_sitepair WHERE id = (%(start)s + step) %% %(most)s + 1) IS NULL LIMIT 1",
-            {"start": start, "most": MAX_PAIR_NUMBER},
+            "SELECT nextval(pg_get_serial_sequence('wan_sitepair', 'id')) FROM generate_series(1, %s)",
+            [count],
         )
-        if free := cursor.fetchone():
-            return int(free[0])
-    raise InvalidInputError("", f"a portal has at most {MAX_PAIR_NUMBER:,} site pairs")
+        numbers = sorted(number for (number,) in cursor.fetchall())
+        if numbers[-1] > MAX_PAIR_NUMBER:
+            cursor.execute(
+                "SELECT (%(start)s + step) %% %(most)s + 1 FROM generate_series(0, %(most)s - 1) AS step WHERE "
+                "(SELECT id FROM wan_sitepair WHERE id = (%(start)s + step) %% %(most)s + 1) IS NULL LIMIT %(count)s",
+                {"start": numbers[0] % MAX_PAIR_NUMBER, "most": MAX_PAIR_NUMBER, "count": count},
+            )
+            numbers = [number for (number,) in cursor.fetchall()]
+    if len(numbers) < count:
+        raise InvalidInputError("", f"a portal has at most {MAX_PAIR_NUMBER:,} site pairs")
+    return numbers
 
 
 def pair_fields_save(*, entity: SitePair, fields: Mapping[str, Any], actor: Actor) -> SitePair:
-    """Give a site pair checked values of its REST shape and save it; what is left out stays. See ``pair_save``."""
+    """Save the ``pair_change`` of one pair."""
+    return pairs_save(changes=[pair_change(entity, fields)], actor=actor)[0]
+
+
+def pair_change(pair: SitePair, fields: Mapping[str, Any]) -> PairChange:
+    """Give a site pair checked values of its REST shape; what is left out stays."""
     for name in fields.keys() & OWN_FIELDS:
-        setattr(entity, name, fields[name])
+        setattr(pair, name, fields[name])
     subnets = fields.get("virtual_subnets")
     if subnets is not None:
         subnets = [Subnet(**{**row, "home": row.get("home", {}).get("link")}) for row in subnets]
     settings = {name: value for name, value in fields.items() if name in GATEWAY_SETTINGS}
-    return pair_save(pair=entity, links=fields.get("links"), subnets=subnets, settings=settings, actor=actor)
+    return PairChange(pair, fields.get("links"), subnets, settings)
 
 
 def pair_delete(*, pair: SitePair, actor: Actor) -> None:
@@ -313,69 +358,58 @@ def pair_fields(pair: SitePair) -> dict[str, Any]:
     }
 
 
-def links_check(pair: SitePair, links: Sequence[Link]) -> None:
-    """Refuse links that the pair cannot have.
+def _links_save(drafts: Sequence[Draft]) -> dict[Link, WanLink]:
+    """Give pairs the links that are wanted, and return their rows. Those that stay keep their history."""
+    rows_of, former, gone, added, shifted = (
+        {},
+        list[int | None](),
+        list[WanLink](),
+        list[WanLink](),
+        list[WanLink](),
+    )
+    for draft in drafts:
+        old = list(draft.stored.links.all()) if draft.stored else []
+        kept = [row for row in old if row.link in draft.links]
+        new = [
+            WanLink(pair=draft.pair, link=link)
+            for link in draft.links
+            if all(row.link != link for row in old)
+        ]
+        rows_of[draft.pair] = [*kept, *new]
+        former += (row.uplink_id for row in old)
+        gone += (row for row in old if row not in kept)
+        added += new
+        shifted += kept if new or kept != old else ()
+    if gone:
+        leaving = WanLink.objects.filter(pk__in=[row.pk for row in gone])
+        links_remember(rows=leaving.all())
+        uplinks_keep(tunnel_ends(row.link for row in gone))
+        leaving.delete()
+    histories_resume(added)
+    tunnels_place(rows_of, former)
+    WanLink.objects.bulk_update(shifted, ["uplink", "hub_uplink", "is_spare"])
+    rows_insert(added)
+    return {row.link: row for rows in rows_of.values() for row in rows}
 
-    Raises:
-        InvalidInputError: names ``links`` or ``links[index]``.
-    """
-    if not 1 <= len(links) <= MAX_LINKS:
-        raise InvalidInputError("links", f"must be 1 to {MAX_LINKS} links that end at both gateways")
-    taken = WanLink.objects.order_by().filter(link__in=links).values_list("link", "pair")
-    owners = {link_id: pair_id for link_id, pair_id in taken if pair_id != pair.pk}
-    for at, link in enumerate(links):
-        if {link.a.device_id, link.b.device_id} != {pair.gateway_a_id, pair.gateway_b_id}:
-            ends = f"{link.name} connects {link.a.device} and {link.b.device}"
-            wanted = f"it must connect {pair.gateway_a} and {pair.gateway_b}"
-            raise InvalidInputError(f"links[{at}]", f"{ends}; {wanted}")
-        if link.pk in owners:
-            owner = SitePair.objects.get(pk=owners[link.pk])
-            raise InvalidInputError(f"links[{at}]", f"{link.name} already belongs to site pair {owner}")
-        if link in links[:at]:
-            raise InvalidInputError(f"links[{at}]", f"{link.name} is listed twice")
 
-
-def avoids_check(pair: SitePair, links: Sequence[Link]) -> None:
-    """Refuse classes of traffic that avoid what is no link of the pair.
-
-    Raises:
-        InvalidInputError: names ``class_avoids``.
-    """
-    names = [link.name for link in links]
-    for item in pair.class_avoids:
-        if item.partition("=")[2] not in names:
-            raise InvalidInputError("class_avoids", f"{item}: the link must be one of {', '.join(names)}")
-
-
-def _parts_save(
-    pair: SitePair, stored: SitePair | None, links: Sequence[Link], subnets: Sequence[Subnet]
-) -> None:
-    """Make the pair's links and subnets those that are wanted; rows that stay keep their history."""
-    rows = {row.link: row for row in stored.links.all()} if stored else {}
-    if gone := [row.pk for link, row in rows.items() if link not in links]:
-        links_remember(rows=WanLink.objects.filter(pk__in=gone))
-        uplinks_keep(tunnel_ends(link for link in rows if link not in links))
-        WanLink.objects.filter(pk__in=gone).delete()
-    former = [row.uplink_id for row in rows.values()]
-    kept = [row for link, row in rows.items() if link in links]
-    added = links_joining(pair=pair, links=[link for link in links if link not in rows])
-    tunnels_place(pair, [*kept, *added], former)
-    WanLink.objects.bulk_update(kept if added or gone else [], ["uplink", "hub_uplink", "is_spare"])
-    rows |= {row.link: row for row in WanLink.objects.bulk_create(added)}
-    if stored:
-        pair.subnets.exclude(index__in=[subnet.index for subnet in subnets]).delete()
+def _subnets_save(drafts: Sequence[Draft], links: Mapping[Link, WanLink]) -> None:
+    rows = {
+        (draft.pair.pk, subnet.index): VirtualSubnet(
+            pair=draft.pair,
+            index=subnet.index,
+            prefix=subnet.prefix,
+            is_default=subnet.is_default,
+            origin=subnet.origin,
+            home=links[subnet.home] if subnet.home else None,
+        )
+        for draft in drafts
+        for subnet in draft.subnets
+    }
+    old = (row for draft in drafts if draft.stored for row in draft.stored.subnets.all())
+    if gone := [row.pk for row in old if (row.pair_id, row.index) not in rows]:
+        VirtualSubnet.objects.filter(pk__in=gone).delete()
     VirtualSubnet.objects.bulk_create(
-        [
-            VirtualSubnet(
-                pair=pair,
-                index=subnet.index,
-                prefix=subnet.prefix,
-                is_default=subnet.is_default,
-                origin=subnet.origin,
-                home=rows[subnet.home] if subnet.home else None,
-            )
-            for subnet in subnets
-        ],
+        rows.values(),
         update_conflicts=True,
         unique_fields=["pair", "index"],
         update_fields=["prefix", "is_default", "origin", "home"],

@@ -1,40 +1,49 @@
 """The virtual subnets of a site pair: those that users give, those that follow from LAN networks, and their checks."""
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from bisect import bisect, insort
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache, partial
 from ipaddress import ip_interface, ip_network
-from typing import Final
+from itertools import chain
+from typing import Final, NamedTuple
 
 from django.core.exceptions import ValidationError
-from django.db.models import Func, JSONField
+from django.db import connection
+from django.db.models import Func, JSONField, QuerySet
 
-from apps.wan.bonding.portal.host_specs import SUBFLOW_LIMIT, Network
+from apps.wan.bonding.portal.host_specs import SUBFLOW_LIMIT
 from apps.wan.formats.pair_spec import MAX_SUBNETS
 from apps.wan.gateway.portal.specs import interfaces_of, proxy_addresses
 from apps.wan.ipsec.portal.models import IpsecPeer
 from apps.wan.lan.engine.values import PROXY_POOL, placeholder_of
 from apps.wan.lan.portal.models import LanNetwork
-from apps.wan.pairs.portal.models import SitePair, VirtualSubnet, prefix_overlaps
+from apps.wan.pairs.portal.drafts import Draft, Subnet, gateways_of
+from apps.wan.pairs.portal.models import SitePair, VirtualSubnet
 from apps.wan.routing.portal.site_routes import routing_lock
 from apps.wan.shared.engine.addresses import of_version, version_of
 from apps.wan.zones.engine.rules import TRUSTED
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.inventory.models import Interface, Link
+from nfvportal.portal.base.bulk_sql import grouped
+from nfvportal.portal.inventory.models import Interface
 
 # Subnets get their links in the order of their indexes, so these come after all others.
 PROXY_INDEXES: Final = range(240, 256)
+# One lookup in the index for each prefix. Without the offset, PostgreSQL may compare every prefix with every row.
+_OVERLAPPING: Final = """
+    SELECT found.id, found.pair_id FROM unnest(%s::inet[]) AS wanted,
+    LATERAL (SELECT id, pair_id FROM wan_virtualsubnet WHERE prefix::inet && wanted OFFSET 0) AS found
+"""
+_Span = tuple[tuple[int, int], tuple[int, int]]
 
 
-@dataclass(frozen=True, slots=True)
-class Subnet:
-    """A virtual subnet as people enter it; ``home`` is left to the planner when empty."""
+class _Taken(NamedTuple):
+    """A network, or an address in it, that a virtual subnet must not overlap."""
 
-    index: int
-    prefix: str
-    is_default: bool = False
-    home: Link | None = None
-    origin: str = VirtualSubnet.USER
+    span: _Span
+    address: str
+    owner: str
 
 
 def subnets_of(pair: SitePair, *, is_automatic: bool = False) -> list[Subnet]:
@@ -46,19 +55,29 @@ def subnets_of(pair: SitePair, *, is_automatic: bool = False) -> list[Subnet]:
     ]
 
 
-def with_automatic(
-    pair: SitePair, given: Sequence[Subnet], links: Sequence[Link], before: Sequence[Subnet] = ()
-) -> list[Subnet]:
-    """Add a subnet for each LAN network of the branch, and an address for the TCP proxy on each further link.
+def automatic_add(drafts: Sequence[Draft]) -> None:
+    """Add a subnet for each LAN network of a branch, and an address for the TCP proxy on each further link.
 
     The proxy gets at least one, which keeps its connections open while the networks are renumbered.
-
-    Args:
-        before: the automatic subnets so far, which keep their index and preferred link.
     """
-    networks = sorted(
-        LanNetwork.objects.filter(gateway=pair.gateway_a_id), key=lambda row: row.zone != TRUSTED
-    )
+    rows = LanNetwork.objects.filter(gateway__in=[draft.pair.gateway_a_id for draft in drafts])
+    networks, free = grouped(rows, "gateway_id"), _free_proxy_prefixes()
+    held = defaultdict[int, dict[str, None]](dict)
+    proxies = _proxy_subnets().filter(pair__gateway_a__in=list(networks)).order_by("index", "prefix")
+    for gateway_id, prefix in proxies.values_list("pair__gateway_a", "prefix"):
+        held[gateway_id][prefix] = None
+    for draft in drafts:
+        pk = draft.pair.gateway_a_id
+        draft.subnets = _with_automatic(draft, networks[pk], chain(held[pk], free))
+
+
+def _with_automatic(
+    draft: Draft, networks: Sequence[LanNetwork], proxy_prefixes: Iterator[str]
+) -> list[Subnet]:
+    """The automatic subnets so far keep their index and preferred link."""
+    pair, given, links = draft.pair, draft.subnets, draft.links
+    before = subnets_of(draft.stored, is_automatic=True) if draft.stored else ()
+    networks = sorted(networks, key=lambda row: row.zone != TRUSTED)
     if not networks:
         return list(given)
     foremost = {prefix for each in networks if each.zone == networks[0].zone for prefix in each.prefixes}
@@ -79,7 +98,7 @@ def with_automatic(
             add(prefix, VirtualSubnet.NETWORK, range(1, PROXY_INDEXES[0]))
     spread = of_version(4, (each.prefix for each in subnets if each.is_default or not each.origin))
     proxy_count = max(1, min(len(links), SUBFLOW_LIMIT) - len(spread))
-    for _, prefix in zip(range(proxy_count), _proxy_prefixes(pair), strict=False):
+    for _, prefix in zip(range(proxy_count), proxy_prefixes, strict=False):
         add(prefix, VirtualSubnet.PROXY, PROXY_INDEXES)
     has_ipv6 = of_version(6, (each.prefix for each in subnets if each.is_default))
     if pair.spreads_flows and has_ipv6 and not pair.name_servers:
@@ -88,23 +107,43 @@ def with_automatic(
     return subnets
 
 
-def _proxy_prefixes(pair: SitePair) -> Iterator[str]:
-    """Yield those that the branch has, then free ones. Without any, the proxy uses fewer links."""
-    rows = VirtualSubnet.objects.filter(origin=VirtualSubnet.PROXY, prefix__endswith="/32")
-    rows = rows.order_by("index", "prefix")
-    yield from dict.fromkeys(rows.filter(pair__gateway_a=pair.gateway_a_id).values_list("prefix", flat=True))
+def _proxy_subnets() -> QuerySet[VirtualSubnet]:
+    return VirtualSubnet.objects.order_by().filter(origin=VirtualSubnet.PROXY, prefix__endswith="/32")
+
+
+def _free_proxy_prefixes() -> Iterator[str]:
+    """Yield the free ones. Without any, the proxy uses fewer links."""
     routing_lock()
-    taken = set(rows.order_by().values_list("prefix", flat=True))
+    taken = set(_proxy_subnets().values_list("prefix", flat=True))
     yield from (prefix for address in PROXY_POOL.hosts() if (prefix := f"{address}/32") not in taken)
 
 
-def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Link]) -> None:
-    """Refuse virtual subnets that the pair cannot have.
+def subnets_check(drafts: Sequence[Draft]) -> None:
+    """Refuse virtual subnets that their pair cannot have.
 
     Raises:
         InvalidInputError: names ``virtual_subnets`` or the field of one of them, or ``has_tcp_proxy``, which needs an
             address of the gateway in one of them.
     """
+    for draft in drafts:
+        _values_check(draft.subnets)
+    pairs = [draft.pair for draft in drafts]
+    stored, peers, own = _branch_networks(drafts), _peer_networks(pairs), _own_networks(pairs)
+    interfaces = interfaces_of(pair for pair in pairs if pair.has_tcp_proxy)
+    # By headquarters. They do not overlap each other, so only two of them can be next to a new one.
+    accepted = defaultdict[int, list[_Taken]](list)
+    for draft in drafts:
+        pair, hub = draft.pair, draft.pair.gateway_b_id
+        wanted = [_taken(subnet.prefix, f"site pair {pair}") for subnet in draft.subnets]
+        places = (bisect(accepted[hub], each) for each in wanted)
+        near = [each for at in places for each in accepted[hub][max(0, at - 1) : at + 1]]
+        _together_check(draft, [*stored[hub], *near, *peers[pair.gateway_a_id], *peers[hub], *own[hub]])
+        _needs_check(draft, interfaces)
+        for each in wanted:
+            insort(accepted[hub], each)
+
+
+def _values_check(subnets: Sequence[Subnet]) -> None:
     if not 1 <= len(subnets) <= MAX_SUBNETS:
         words = (
             f"must be 1 to {MAX_SUBNETS} subnets of the branch, e.g. 10.1.1.0/24, unless it has a LAN network"
@@ -113,13 +152,18 @@ def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Lin
     for at, subnet in enumerate(subnets):
         row = VirtualSubnet(index=subnet.index, prefix=subnet.prefix)
         _clean(partial(row.clean_fields, exclude=["pair"]), f"virtual_subnets[{at}].")
-    known = _networks_in_use(pair, [subnet.prefix for subnet in subnets])
+
+
+def _together_check(draft: Draft, known: list[_Taken]) -> None:
+    """Check a pair's subnets against each other, and against the networks that its gateways know."""
+    pair, subnets, links = draft.pair, draft.subnets, draft.links
     indexes: set[int] = set()
     for at, subnet in enumerate(subnets):
         field = f"virtual_subnets[{at}]" if not subnet.origin else "networks"
-        network = ip_network(subnet.prefix)
-        if clash := next((item for item in known if item[0].overlaps(network)), None):
-            words = f"{network} overlaps {clash[0]} of {clash[1]}; virtual subnets must not overlap"
+        network, (first, last) = ip_network(subnet.prefix), _span(subnet.prefix)
+        if clash := next((each for each in known if first <= each.span[1] and each.span[0] <= last), None):
+            other = ip_interface(clash.address).network
+            words = f"{network} overlaps {other} of {clash.owner}; virtual subnets must not overlap"
             raise InvalidInputError(f"{field}.prefix", words)
         if subnet.index in indexes:
             raise InvalidInputError(f"{field}.index", f"{subnet.index} is listed twice")
@@ -135,50 +179,64 @@ def subnets_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Lin
             )
         if pair.name_servers and network.version == 6 and network.prefixlen != 64:
             raise InvalidInputError(f"{field}.prefix", "must be a /64 for address autoconfiguration (SLAAC)")
-        known.append((network, "this site pair"))
+        known.append(_taken(subnet.prefix, "this site pair"))
         indexes.add(subnet.index)
-    _needs_check(pair, subnets, links)
 
 
-def _networks_in_use(pair: SitePair, prefixes: Sequence[str]) -> list[tuple[Network, str]]:
-    """Return the networks at a pair's headquarters gateway that overlap some prefixes, each with its owner."""
-    found = dict(VirtualSubnet.objects.order_by().filter(prefix_overlaps(prefixes)).values_list("pk", "pair"))
-    known: list[tuple[Network, str]] = []
+def _branch_networks(drafts: Sequence[Draft]) -> Mapping[int, list[_Taken]]:
+    """Return, by headquarters, the subnets of other pairs that overlap those of some drafts."""
+    prefixes = [subnet.prefix for draft in drafts for subnet in draft.subnets]
+    with connection.cursor() as cursor:
+        cursor.execute(_OVERLAPPING, [prefixes])
+        found = cursor.fetchall()
+    replaced = {draft.pair.pk for draft in drafts}
     # Joined only now, so that the lookup above uses its index whatever the planner's statistics are.
-    if others := [pk for pk, pair_id in found.items() if pair_id != pair.pk]:
-        taken = VirtualSubnet.objects.filter(pk__in=others, pair__gateway_b=pair.gateway_b_id)
-        known += [
-            (ip_network(prefix), f"site pair {name}")
-            for prefix, name in taken.values_list("prefix", "pair__name")
-        ]
-    peers = IpsecPeer.objects.order_by().filter(gateway__in=(pair.gateway_a_id, pair.gateway_b_id))
-    for name, behind in peers.values_list("name", "prefixes"):
-        known += [(ip_network(prefix), f"IPsec peer {name}") for prefix in behind]
-    wanted = [_span(prefix) for prefix in prefixes]
-    interfaces = Interface.objects.order_by().filter(device=pair.gateway_b_id)
-    lans = LanNetwork.objects.order_by().filter(gateway=pair.gateway_b_id)
+    others = VirtualSubnet.objects.filter(pk__in=[pk for pk, pair_id in found if pair_id not in replaced])
+    networks = defaultdict(list)
+    for hub, prefix, name in others.values_list("pair__gateway_b", "prefix", "pair__name"):
+        networks[hub].append(_taken(prefix, f"site pair {name}"))
+    return networks
+
+
+def _peer_networks(pairs: Sequence[SitePair]) -> Mapping[int, list[_Taken]]:
+    """Return, by gateway, the networks behind its IPsec peers."""
+    peers = IpsecPeer.objects.order_by().filter(gateway__in=gateways_of(pairs))
+    networks = defaultdict[int, list[_Taken]](list)
+    for gateway_id, name, behind in peers.values_list("gateway", "name", "prefixes"):
+        networks[gateway_id].extend(_taken(prefix, f"IPsec peer {name}") for prefix in behind)
+    return networks
+
+
+def _own_networks(pairs: Sequence[SitePair]) -> Mapping[int, list[_Taken]]:
+    """Return, by headquarters, the networks of its interfaces and its LAN."""
+    hubs = {pair.gateway_b_id: pair.gateway_b for pair in pairs}
+    networks = defaultdict[int, list[_Taken]](list)
+    interfaces = Interface.objects.order_by().filter(device__in=hubs)
+    lans = LanNetwork.objects.order_by().filter(gateway__in=hubs)
     lans = lans.annotate(
         addresses=Func("address", "address6", function="jsonb_build_array", output_field=JSONField())
     )
-    for name, addresses in interfaces.values_list("name", "addresses").union(
-        lans.values_list("interface", "addresses"), all=True
+    for hub, name, addresses in interfaces.values_list("device", "name", "addresses").union(
+        lans.values_list("gateway", "interface", "addresses"), all=True
     ):
-        for address in filter(None, addresses):
-            first, last = _span(address)
-            if any(first <= high and low <= last for low, high in wanted):
-                known.append((ip_interface(address).network, f"interface {pair.gateway_b.name}:{name}"))
-    return known
+        networks[hub].extend(_taken(each, f"interface {hubs[hub].name}:{name}") for each in addresses if each)
+    return networks
+
+
+def _taken(address: str, owner: str) -> _Taken:
+    return _Taken(_span(address), address, owner)
 
 
 @lru_cache(maxsize=8192)  # a headquarters may have an interface for each private line
-def _span(address: str) -> tuple[tuple[int, int], tuple[int, int]]:
+def _span(address: str) -> _Span:
     """Return the first and last address of a network, each as IP version and number."""
     network = ip_interface(address).network
     return (network.version, int(network.network_address)), (network.version, int(network.broadcast_address))
 
 
-def _needs_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Link]) -> None:
+def _needs_check(draft: Draft, interfaces: Mapping[int, Sequence[Interface]]) -> None:
     """Refuse what virtual subnets, links and settings would lack together."""
+    pair, subnets, links = draft.pair, draft.subnets, draft.links
     routed = (end for link in links if link.tunnel_port is None for end in (link.a, link.b))
     for end in routed if of_version(6, (subnet.prefix for subnet in subnets)) else ():
         if not of_version(6, end.addresses):
@@ -189,7 +247,7 @@ def _needs_check(pair: SitePair, subnets: Sequence[Subnet], links: Sequence[Link
             "name_servers", "DHCP needs a default virtual subnet to assign addresses from"
         )
     if pair.has_tcp_proxy:
-        proxy_addresses(pair, [subnet.prefix for subnet in subnets], interfaces_of([pair]))
+        proxy_addresses(pair, [subnet.prefix for subnet in subnets], interfaces)
 
 
 def _clean(check: Callable[[], None], path: str = "") -> None:

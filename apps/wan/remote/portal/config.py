@@ -15,7 +15,7 @@ from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevic
 from apps.wan.remote.portal.services import access_delete, access_save, group_delete, group_save
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_section import GatewaySection
-from apps.wan.zones.engine.rules import rules_of
+from apps.wan.zones.engine.rules import names_in
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data, Section
 
@@ -65,14 +65,14 @@ class Access(GatewaySection):
         for each in (
             each for each in records if each.section == "wan.zone_policies" and "rules" in each.after
         ):
-            before, after = (_people(values.get("rules", ())) for values in (each.before, each.after))
+            before, after = (
+                names_in(values.get("rules", ()), "person") for values in (each.before, each.after)
+            )
+            if after <= before:
+                continue
             users = User.objects.annotate(own=Lower("username")).filter(own__in=after - before)
             for name in sorted(after - before - set(users.values_list("own", flat=True))):
                 yield f"There is no user {name}. The rules for person:{name} apply to whoever gets that name."
-
-
-def _people(lines: Sequence[str]) -> set[str]:
-    return {name for rule in rules_of(lines) for name in rule.names("person")}
 
 
 class Groups(Section):

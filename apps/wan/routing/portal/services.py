@@ -11,7 +11,7 @@ from apps.wan.formats.gateway_spec import MAX_NEIGHBOURS, parse_password, parse_
 from apps.wan.routing.portal.bgp_sessions import alarm_key
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting
 from apps.wan.routing.portal.site_routes import routing_lock, site_routes_refresh, with_peers_mark
-from apps.wan.standby.portal.models import Standby
+from apps.wan.standby.portal.models import standbys_among
 from nfvportal.common.checks import list_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.sealing import can_unseal, seal
@@ -106,14 +106,16 @@ def _assign(row: GatewayRouting | BgpNeighbour, fields: Mapping[str, Any]) -> di
     return before
 
 
-def gateway_check(gateway: Device) -> None:
+def gateway_check(*gateways: Device) -> None:
     """Raise ``InvalidInputError`` for a device that cannot have a gateway's settings."""
-    if "wan.gateway" not in gateway.roles:
-        raise InvalidInputError(
-            "gateway", f"{gateway} needs the role wan.gateway; assign it in the inventory"
-        )
-    if Standby.objects.filter(device=gateway).exists():
-        raise InvalidInputError("gateway", f"{gateway} is a standby gateway: select its primary")
+    standby_ids = standbys_among({gateway.pk for gateway in gateways})
+    for gateway in gateways:
+        if "wan.gateway" not in gateway.roles:
+            raise InvalidInputError(
+                "gateway", f"{gateway} needs the role wan.gateway; assign it in the inventory"
+            )
+        if gateway.pk in standby_ids:
+            raise InvalidInputError("gateway", f"{gateway} is a standby gateway: select its primary")
 
 
 def _audited(row: GatewayRouting | BgpNeighbour) -> dict[str, Any]:

@@ -16,7 +16,7 @@ from apps.wan.routing.engine.route_policy import Announcement, review
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting, StaticRoute
 from apps.wan.shared.engine.site_prefixes import containing, summarise
 from apps.wan.standby.portal.services import with_standbys_mark
-from apps.wan.zones.engine.rules import rules_of
+from apps.wan.zones.engine.rules import names_in
 from nfvportal.portal.inventory.desired_states import device_announce
 from nfvportal.portal.inventory.models import Device, Interface
 
@@ -77,10 +77,9 @@ def with_peers_mark(gateway_ids: Collection[int]) -> None:
 def policy_users_mark(gateway_ids: Collection[int]) -> None:
     """Recompute the specs of the gateways whose zone rules name the site of one of these gateways."""
     policies = list(ZonePolicy.objects.filter(rules__icontains="site:"))
-    sites = Device.objects.filter(pk__in=gateway_ids if policies else ()).values_list("site__name", flat=True)
-    named = [
-        each for each in policies if any(rule.names("site") & set(sites) for rule in rules_of(each.rules))
-    ]
+    gateways = Device.objects.order_by().filter(pk__in=gateway_ids if policies else ())
+    sites = set(gateways.values_list("site__name", flat=True))
+    named = [each for each in policies if names_in(each.rules, "site") & sites]
     if named:
         with_standbys_mark(
             list(LanSettings.objects.filter(zone_policy__in=named).values_list("gateway", flat=True))

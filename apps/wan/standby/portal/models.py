@@ -1,5 +1,6 @@
 """The standby of a gateway."""
 
+from collections.abc import Iterable
 from typing import Any
 
 from django.db import models
@@ -51,3 +52,8 @@ class Standby(models.Model):
     def at_work(self) -> Device:
         """Who does the site's work."""
         return next(iter(self.active), self.gateway)
+
+
+def standbys_among(device_ids: Iterable[int]) -> set[int]:
+    """Return those of some devices that stand by for a gateway."""
+    return set(Standby.objects.filter(device__in=device_ids).values_list("device", flat=True))

@@ -14,8 +14,9 @@ from apps.wan.internet.portal.models import WanSettings
 from apps.wan.internet.portal.services import wan_settings_save
 from apps.wan.internet.portal.specs import is_internet_link
 from apps.wan.pairs.portal.announcements import announce_pairs
+from apps.wan.pairs.portal.drafts import gateways_of
 from apps.wan.pairs.portal.mapping import end_at
-from apps.wan.pairs.portal.maps import map_follow
+from apps.wan.pairs.portal.maps import maps_follow
 from apps.wan.pairs.portal.models import FormerLink, SitePair, WanLink
 from apps.wan.routing.portal.services import gateway_check
 from apps.wan.routing.portal.site_routes import with_peers_mark
@@ -27,6 +28,7 @@ from nfvportal.plugins import PortUse
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.base.bulk_sql import grouped, rows_insert
 from nfvportal.portal.inventory.models import Device, Interface, Link
 from nfvportal.portal.inventory.ports import ports_check
 from nfvportal.portal.inventory.services import Actor, entity_save, fields_clean, validation_reported
@@ -128,40 +130,46 @@ def _delete(uplinks: Collection[Uplink]) -> None:
     Uplink.objects.filter(pk__in=[uplink.pk for uplink in uplinks]).delete()
 
 
-def tunnels_place(pair: SitePair, rows: Sequence[WanLink], former: Iterable[int | None] = ()) -> None:
-    """Put the Internet links of a pair on uplinks, and leave it to the caller to save the rows.
+def tunnels_place(rows_of: Mapping[SitePair, Sequence[WanLink]], former: Iterable[int | None] = ()) -> None:
+    """Put the Internet links of pairs on uplinks, and leave it to the caller to save the rows.
 
-    If the pair carries Internet traffic, the branch gets the uplinks that it lacks, with the values of their links.
+    If a pair carries Internet traffic, the branch gets the uplinks that it lacks, with the values of their links.
 
     Args:
-        rows: all links of the pair.
-        former: the uplinks that its links have used until now. One that has lost its last tunnel is removed.
+        rows_of: all links of each pair.
+        former: the uplinks that these have used until now. One that has lost its last tunnel is removed.
     """
-    tunnels = [row for row in rows if is_internet_link(row.link)]
-    gateways = pair.gateway_a_id, pair.gateway_b_id
-    known = list(Uplink.objects.filter(gateway__in=gateways).defer("report", "latest")) if tunnels else []
-    by_interface, added = {each.interface_id: each for each in known}, []
-    for link in sorted(
-        (row.link for row in tunnels if pair.carries_internet),
-        key=lambda link: (-link.capacity_bps, link.name),
-    ):
-        if (end := end_at(link, pair.gateway_a_id)).pk not in by_interface:
-            own = [each for each in by_interface.values() if each.gateway_id == pair.gateway_a_id]
+    tunnels = [
+        (pair, row.link) for pair, rows in rows_of.items() for row in rows if is_internet_link(row.link)
+    ]
+    gateway_ids = gateways_of(pair for pair, _ in tunnels)
+    known = list(Uplink.objects.filter(gateway__in=gateway_ids).defer("report", "latest"))
+    by_interface, by_gateway, added = (
+        {each.interface_id: each for each in known},
+        grouped(known, "gateway_id"),
+        [],
+    )
+    for pair, link in sorted(tunnels, key=lambda each: (-each[1].capacity_bps, each[1].name)):
+        if pair.carries_internet and (end := end_at(link, pair.gateway_a_id)).pk not in by_interface:
             values = {name: getattr(link, name) for name in PROVIDER_FIELDS}
-            number = _free_number("links", own, link.tunnel_port)
-            by_interface[end.pk] = Uplink(gateway_id=end.device_id, interface=end, number=number, **values)
-            added.append(by_interface[end.pk])
-    Uplink.objects.bulk_create(added)
-    for row in rows:
-        ends = [
-            by_interface.get(end_at(row.link, pk).pk) if is_internet_link(row.link) else None
-            for pk in gateways
-        ]
-        row.uplink, row.hub_uplink = ends
-    _spares_mark(rows)
-    if left := set(filter(None, former)) - {row.uplink_id for row in rows}:
-        used = WanLink.objects.filter(uplink__in=left).exclude(pair=pair).values("uplink")
-        _delete(list(Uplink.objects.filter(pk__in=left, gateway=pair.gateway_a_id).exclude(pk__in=used)))
+            number = _free_number("links", by_gateway[end.device_id], link.tunnel_port)
+            by_interface[end.pk] = uplink = Uplink(
+                gateway_id=end.device_id, interface=end, number=number, **values
+            )
+            by_gateway[end.device_id].append(uplink)
+            added.append(uplink)
+    rows_insert(added)
+    for pair, rows in rows_of.items():
+        for row in rows:
+            row.uplink, row.hub_uplink = (
+                by_interface.get(end_at(row.link, pk).pk) if is_internet_link(row.link) else None
+                for pk in (pair.gateway_a_id, pair.gateway_b_id)
+            )
+        _spares_mark(rows)
+    if left := set(filter(None, former)) - {row.uplink_id for rows in rows_of.values() for row in rows}:
+        used = WanLink.objects.filter(uplink__in=left).exclude(pair__in=list(rows_of)).values("uplink")
+        branches = [pair.gateway_a_id for pair in rows_of]
+        _delete(list(Uplink.objects.filter(pk__in=left, gateway__in=branches).exclude(pk__in=used)))
 
 
 def _spares_mark(rows: Sequence[WanLink]) -> None:
@@ -197,10 +205,10 @@ def _pairs_follow(pairs: Iterable[SitePair]) -> None:
     for pair in pairs:
         rows = list(pair.links.select_related("link__a", "link__b"))
         before = [(row.uplink_id, row.hub_uplink_id, row.is_spare) for row in rows]
-        tunnels_place(pair, rows, [row.uplink_id for row in rows])
+        tunnels_place({pair: rows}, [row.uplink_id for row in rows])
         if before != [(row.uplink_id, row.hub_uplink_id, row.is_spare) for row in rows]:
             WanLink.objects.bulk_update(rows, ["uplink", "hub_uplink", "is_spare"])
-            map_follow(pair=described_pairs().get(pk=pair.pk), reason="an uplink changed")
+            maps_follow({described_pairs().get(pk=pair.pk): "an uplink changed"})
 
 
 def _publish(gateway: Device) -> None:

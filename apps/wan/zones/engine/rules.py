@@ -163,6 +163,16 @@ def rules_of(lines: Iterable[str]) -> tuple[ZoneRule, ...]:
     return tuple(_stored_rule(line) for line in lines if not is_comment(line))
 
 
+def names_in(lines: Iterable[str], kind: str) -> set[str]:
+    """Return the ``ZoneRule.names`` of all rules of a stored policy, without the cost of parsing them.
+
+    >>> names_in(["allow site:hq to network:staff tcp:22 # not site:old", "# site:other"], "site")
+    {'hq'}
+    """
+    text = " ".join(line.partition("#")[0] for line in lines).lower()
+    return set(re.findall(rf"\s{kind}:(\S+)", text))
+
+
 @lru_cache(maxsize=4 * MAX_RULES)  # one page reads a policy many times
 def _stored_rule(line: str) -> ZoneRule:
     return parse_rule("rules", line)

@@ -23,7 +23,8 @@ _LIKELY: Final = "addresses:|ports:"
 
 def policy_groups_check(rules: Collection[ZoneRule]) -> None:
     """Raise ``InvalidInputError`` unless the groups of some rules exist, and fit a gateway together."""
-    groups = groups_required("rules", {each for rule in rules for each in rule.references})
+    references = {each for rule in rules for each in rule.references}
+    groups = groups_required("rules", references) if references else {}
     if sum(map(len, groups.values())) > MAX_GROUP_MEMBERS:
         raise InvalidInputError(
             "rules", f"its groups can have at most {MAX_GROUP_MEMBERS:,} members together"

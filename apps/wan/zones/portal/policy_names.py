@@ -3,8 +3,10 @@
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from django.db.models import Count
+
 from apps.wan.lan.portal.models import LanNetwork, ZonePolicy
-from apps.wan.zones.engine.rules import Endpoint, ZoneRule, is_comment, parse_rule, rules_of
+from apps.wan.zones.engine.rules import Endpoint, ZoneRule, is_comment, names_in, parse_rule, rules_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Edit
@@ -19,11 +21,11 @@ def site_edits(old: str, new: str) -> Iterator[Edit]:
         InvalidInputError: a policy already has rules for the new name.
     """
     for policy in ZonePolicy.objects.filter(rules__icontains="site:"):
-        if new in _names(policy.rules, "site"):
+        if new in names_in(policy.rules, "site"):
             raise InvalidInputError(
                 "name", f"Zone policy {policy} already has rules for site:{new}. Remove them first."
             )
-        if old in _names(policy.rules, "site"):
+        if old in names_in(policy.rules, "site"):
             yield _edit(policy, Endpoint("site", old), Endpoint("site", new), keeps_old=False)
 
 
@@ -37,7 +39,7 @@ def network_edits(gateway: str, old: str, new: str) -> Iterator[Edit]:
     ends = Endpoint("network", old), Endpoint("network", new)
     if policy is None or old == new or _is_equivalent(policy.rules, policy.rules, *ends):
         return
-    if new in _names(policy.rules, "network"):
+    if new in names_in(policy.rules, "network"):
         raise InvalidInputError(
             "name",
             f"Zone policy {policy} has other rules for network:{new}. Choose another name, or change them first.",
@@ -60,13 +62,19 @@ def name_warnings(records: Sequence[ChangeRecord]) -> Iterator[str]:
         for each in records
         if each.section == SECTION and "rules" in each.after
     }
-    for policy in ZonePolicy.objects.filter(pk__in=former):
-        networks = LanNetwork.objects.filter(
-            **({"gateway__lan_settings__zone_policy": policy} if policy.users.exists() else {})
+    policies = ZonePolicy.objects.filter(pk__in=former).annotate(user_count=Count("users")).order_by("name")
+    added = {
+        each: names_in(each.rules, "network") - names_in(former[str(each.pk)], "network") for each in policies
+    }
+    networks = LanNetwork.objects.order_by().filter(name__in=set().union(*added.values()))
+    found = set(networks.values_list("gateway__lan_settings__zone_policy", "name").distinct())
+    anywhere = {name for _, name in found}
+    for each, names in added.items():
+        missing = (
+            {name for name in names if (each.pk, name) not in found} if each.user_count else names - anywhere
         )
-        added = _names(policy.rules, "network") - _names(former[str(policy.pk)], "network")
-        for name in sorted(added.difference(networks.filter(name__in=added).values_list("name", flat=True))):
-            yield f"No site of zone policy {policy} has a network {name}, so the rules for that name have no effect."
+        for name in sorted(missing):
+            yield f"No site of zone policy {each} has a network {name}, so the rules for that name have no effect."
     for record in records:
         kind = {"sites": "site", "wan.networks": "network"}.get(record.section)
         if kind and record.action == "update" and "name" in record.after:
@@ -76,10 +84,6 @@ def name_warnings(records: Sequence[ChangeRecord]) -> Iterator[str]:
             ):
                 if not _is_equivalent(former.get(str(policy.pk), policy.rules), policy.rules, old, new):
                     yield f"Zone policy {policy} has other rules for {new} than it had for {old}. Update them."
-
-
-def _names(lines: Iterable[str], kind: str) -> set[str]:
-    return {name for rule in rules_of(lines) for name in rule.names(kind)}
 
 
 def _renamed(rule: ZoneRule, old: Endpoint, new: Endpoint) -> ZoneRule:

@@ -10,8 +10,9 @@ from apps.chains.seeds import catalogue_seed
 from apps.chains.selectors import overlaps_of
 from apps.chains.services.setting_alarms import settings_check
 from apps.wan.lan.portal.models import LanNetwork
+from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.services import pair_save
-from apps.wan.pairs.portal.subnets import Subnet, subnets_of
+from apps.wan.pairs.portal.subnets import subnets_of
 from nfvportal.agent.ports import RoutedPort
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm

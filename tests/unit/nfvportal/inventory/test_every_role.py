@@ -21,9 +21,10 @@ from apps.mptcp.models import Connection, Verdict
 from apps.mptcp.services.collectors import collector_set
 from apps.mptcp.services.sensors import sensor_set, sensor_stop
 from apps.mptcp.services.verdicts import VerdictRefusedError, verdict_create, verdict_undo
+from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.maps import map_set
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import Subnet, pair_delete, pair_save
+from apps.wan.pairs.portal.services import pair_delete, pair_save
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.desired_states import device_reconcile, devices_reconcile, marked_reconcile

@@ -26,9 +26,10 @@ from apps.wan.ipsec.portal.services import peer_save
 from apps.wan.lan.portal import models as lan
 from apps.wan.lan.portal.services import lan_save
 from apps.wan.pairs.portal.branches import Uplink, branch_add
+from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.headquarters import headquarters_add
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import Subnet, pair_fields_save, pair_save
+from apps.wan.pairs.portal.services import pair_fields_save, pair_save
 from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess
 from apps.wan.remote.portal.services import access_save, group_save
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting, StaticRoute
