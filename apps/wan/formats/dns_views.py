@@ -55,7 +55,10 @@ def _views_of(lan: LanSpec, network: Network) -> dict[str, View]:
     first, views = VIEW_PORTS[_PER_NETWORK * lan.networks.index(network)], {}
     # A remote device sends all its queries here, also those for what it reaches without the tunnel.
     least = Access.PUBLIC if network.device == REMOTE_INTERFACE else Access.NONE
-    granted = name_access(network.name, network.zone, network.fixed_prefixes, lan.rules, lan)
+    neighbours = [
+        each.prefixes[0] for each in lan.networks if each.device == network.device and each != network
+    ]
+    granted = name_access(network.name, network.zone, network.fixed_prefixes, lan.rules, lan, neighbours)
     for prefix, access in ((prefix, own | least) for prefix, own in granted.items()):
         filters = filters_of(lan, network) if Access.PUBLIC in access else ()
         is_redirected = access is not Access.NONE and (bool(filters) or access is not Access.ALL)
@@ -72,6 +75,16 @@ def view_of(lan: LanSpec, address: str) -> View | None:
             if not prefix or containing(address, [prefix])
         )
     return None
+
+
+def answers_over_ipv6(lan: LanSpec, network: Network) -> bool:
+    """Whether any IPv6 address in a network's fixed prefix gets names."""
+    views = views_of(lan, network)
+    usual = view_of(lan, network.fixed_prefixes[-1])
+    special = (
+        view for prefix, view in views.items() if ":" in prefix and containing(prefix, network.prefixes)
+    )
+    return any(view and view.access for view in (usual, *special))
 
 
 def running_views(lan: LanSpec) -> list[View]:

@@ -1,4 +1,4 @@
-"""What follows from the IPv6 prefixes that a LAN has now: its hosts' addresses, their open ports, and their rules."""
+"""What follows from the IPv6 prefixes that a LAN has now: its hosts' addresses, and their open ports."""
 
 from collections.abc import Collection, Iterable, Iterator
 from ipaddress import IPv6Network
@@ -9,7 +9,6 @@ from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.lan.engine.values import host_address
 from apps.wan.shared.engine.addresses import of_version
 from apps.wan.shared.engine.site_prefixes import containing, supernets
-from apps.wan.zones.engine.rules import Endpoint
 from nfvportal.common.inputs.services import Service
 
 
@@ -59,30 +58,3 @@ def openings(lan: LanSpec) -> list[Opening]:
 def is_partly_named(prefix: str, named: Collection[str]) -> bool:
     """Whether some addresses and prefixes cover a part of a network, but none of them all of it."""
     return supernets(prefix).isdisjoint(named) and any(containing(each, [prefix]) for each in named)
-
-
-def counterparts(lan: LanSpec, endpoint: Endpoint, *, is_denial: bool, is_source: bool) -> list[str]:
-    """Return the global IPv6 prefixes and addresses that a rule means by its IPv4 addresses.
-
-    A whole network stands for its prefix, and a host for its reserved address. Hosts also make up IPv6 addresses, so a
-    denial for some of them takes the whole prefix; the others then use IPv4. A rule can name a fixed prefix itself, so
-    that is allowed nothing by this.
-    """
-    prefixes = [
-        (network, prefix)
-        for network in lan.networks
-        for prefix in global_prefixes(network.prefixes)
-        if is_denial or prefix == network.delegated_prefix
-    ]
-    named, found = set(lan.prefixes_of(endpoint) if prefixes else ()), []
-    for network, prefix in prefixes if named else ():
-        own = network.prefixes[0]
-        if not named.isdisjoint(supernets(own)) or (is_denial and is_source and is_partly_named(own, named)):
-            found.append(prefix)
-        else:
-            found += (
-                host_address(prefix, host.ipv6_suffix)
-                for host, _ in reserved_in(lan, network)
-                if not named.isdisjoint(supernets(host.address))
-            )
-    return found

@@ -102,9 +102,11 @@ class Model:
                 found[Flow("web", WEB_6, address(state, client, 6), "tcp", TCP)] = Outcome(None)
             if is_delegated(state, client) and address(state, client, 6):
                 found |= self.to_open_port(client)
-            for service in (("tcp", TCP), ("udp", 53, "dns"), ("udp", 53, "blocked dns")):
-                flow = Flow(client, address(state, client), address(state, client, last=1), *service)
-                found[flow] = self.to_gateway(flow)
+            own = ("tcp", TCP), ("udp", 53, "dns"), ("udp", 53, "blocked dns")
+            for service, version in itertools.product(own, (4, 6)):
+                if source := address(state, client, version):
+                    flow = Flow(client, source, address(state, client, version, last=1), *service)
+                    found[flow] = self.to_gateway(flow)
         for site, slot, client in itertools.product(SITES, (1, 2), ["web", *HOSTS]):
             if address(state, client) and (client == "web" or state[f"{site}.forward{slot}"]):
                 for entry in self.entries(site):
@@ -230,9 +232,16 @@ class Model:
         names = ["internet", "list:web", "addresses:web"] if end == "web" else [f"site:{end[:2]}"]
         if end != "web":
             names += [f"zone:{self.zone(site, end)}", f"network:{end[2]}"] if end[:2] == site else ["sites"]
-        if end[:2] == site and its_address.startswith("2001:"):  # the walk names addresses only to deny them
-            names.append(address(self.state, end))
+        if ":" in its_address and word.startswith("10."):  # the walk names addresses only to deny them
+            return self.may_have(site, word, end)
         return word in ("any", its_address, *names, *PEOPLE * ((site, end) == ("b1", LAPTOP)))
+
+    def may_have(self, site, named, end):
+        """Whether, for all that a gateway knows, an IPv6 host has an IPv4 address of its site's range."""
+        if end[:2] == site:
+            return named == address(self.state, end)
+        is_own = named in (address(self.state, site + each) for each in "ab")
+        return end != "web" and not is_own and bool(self.state.get(f"{site}.aggregate"))
 
     def rules_from(self, site, flow, is_for_names=False):
         """For names, a rule with a schedule counts if it allows."""

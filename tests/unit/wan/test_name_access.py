@@ -19,14 +19,21 @@ NONE, INTERNAL, PUBLIC, ALL = Access.NONE, Access.INTERNAL, Access.PUBLIC, Acces
         (
             "trusted",
             ["deny 10.1.0.7 to internet", "deny 10.9.0.7 to any"],
-            {"10.1.0.7/32": INTERNAL, "": ALL},
+            {"fd00:1::/64": NONE, "10.1.0.7/32": INTERNAL, "::/0": NONE, "": ALL},
         ),
         (
             "trusted",
             ["allow 10.1.0.7 to any", "deny 10.1.0.0/25 to any"],
-            {"10.1.0.7/32": ALL, "10.1.0.0/25": INTERNAL, "": ALL},
+            {"fd00:1::/64": NONE, "10.1.0.7/32": ALL, "10.1.0.0/25": INTERNAL, "::/0": NONE, "": ALL},
         ),
-        ("trusted", ["deny 10.0.0.0/8 to internet"], {"fd00:1::/64": ALL, "": INTERNAL}),
+        (
+            "trusted",
+            ["allow fd00:1::9 to any", "deny 10.1.0.7 to any"],
+            {"fd00:1::9/128": ALL, "fd00:1::/64": NONE, "10.1.0.7/32": INTERNAL, "::/0": NONE, "": ALL},
+        ),
+        ("trusted", ["allow 10.1.0.0/24 to any", "deny 10.0.0.0/8 to any"], {"fd00:1::/64": NONE, "": ALL}),
+        ("trusted", ["deny 10.1.0.7 to internet tcp:25"], {"": ALL}),
+        ("trusted", ["deny 10.0.0.0/8 to internet"], {"": INTERNAL}),
         ("trusted", ["deny site:here to internet", "allow any to gateway udp:53"], {"": ALL}),
         ("internet_only", ["allow any to any", "allow any to gateway"], {"": PUBLIC}),
         ("internet_only", ["deny network:own to internet"], {"": NONE}),
@@ -40,6 +47,12 @@ def test_access(zone, rules, expected):
     lan = LanSpec(sites={"here": ("10.1.0.0/24",)})
     found = name_access("own", zone, ["10.1.0.0/24", "fd00:1::/64"], rules_of(rules), lan)
     assert list(found.items()) == list(expected.items())
+
+
+def test_a_denied_host_cannot_ask_from_the_prefix_of_another_network_on_its_link():
+    rules = rules_of(["deny 10.2.0.0/24 to internet"])
+    found = name_access("own", "trusted", ["10.1.0.0/24", "fd00:1::/64"], rules, LanSpec(), ["10.2.0.0/24"])
+    assert found == {"fd00:1::/64": NONE, "::/0": NONE, "": ALL}
 
 
 def test_a_list_becomes_one_hash_set_for_each_length():

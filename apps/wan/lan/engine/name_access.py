@@ -2,6 +2,9 @@
 
 A query for a public name carries data to the Internet, so a host gets those only if its rules let it reach the
 Internet. Internal names are for hosts that reach the site; an Internet-only network never gets them.
+
+Any IPv6 address may be that of a host which a rule denies by its IPv4 address. Where that would cost other hosts
+names, IPv6 queries are refused: a client then asks over IPv4, which it would not do after NXDOMAIN.
 """
 
 from collections import defaultdict
@@ -11,6 +14,7 @@ from functools import lru_cache
 from typing import Final, Protocol
 
 from apps.wan.internet.engine.policy import PRIVATE
+from apps.wan.shared.engine.addresses import EVERYWHERE
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route, supernets
 from apps.wan.zones.engine.rules import INTERNET_ONLY, ISOLATED, TRUSTED, Endpoint, ZoneRule
 from nfvportal.common.inputs.groups import host_names_in, prefixes_in
@@ -50,11 +54,20 @@ def covers_dns(services: Sequence[Service], protocol: str) -> bool:
 
 
 def name_access(
-    network: str, zone: str, prefixes: Sequence[str], rules: Sequence[ZoneRule], names: Names
+    network: str,
+    zone: str,
+    prefixes: Sequence[str],
+    rules: Sequence[ZoneRule],
+    names: Names,
+    neighbours: Sequence[str] = (),
 ) -> dict[str, Access]:
     """Return source prefix -> access. The first that contains a host applies; the last is empty, for all others.
 
     A host keeps its names around the clock, so a denial with a schedule does not count.
+
+    Args:
+        prefixes: of the network, that of IPv4 first.
+        neighbours: the IPv4 prefixes of the other networks on its interface.
 
     >>> from apps.wan.formats.lan_spec import NO_LAN
     >>> from apps.wan.zones.engine.rules import rules_of
@@ -71,17 +84,28 @@ def name_access(
     for source, firsts in by_source.items():
         for prefix in prefixes if source in whole else _within(names.prefixes_of(source), tuple(prefixes)):
             by_prefix[prefix].append(firsts)
+    ipv4 = (prefixes[0], *neighbours)
+    denials = [
+        {question: at for question, at in firsts.items() if rules[at].action == "deny"}
+        for source, firsts in by_source.items()
+        if _within(names.prefixes_of(source), ipv4)
+    ]
 
-    def access_of(prefix: str) -> Access:
+    def access_of(prefix: str, more: Sequence[_Firsts] = ()) -> Access:
         own = [firsts for each in supernets(prefix) for firsts in by_prefix.get(each, ())]
-        ordered = sorted((at, question) for firsts in own for question, at in firsts.items())
+        ordered = sorted((at, question) for firsts in (*own, *more) for question, at in firsts.items())
         return _access(zone, {question: rules[at].action == "allow" for at, question in reversed(ordered)})
 
     found = {
         each: access_of(each)
         for each in sorted({*by_prefix, *prefixes}, key=lambda each: (-int(each.partition("/")[2]), each))
     }
-    usual = access_of(prefixes[0])
+    usual = found[EVERYWHERE[6]] = access_of(prefixes[0])
+    over_ipv4 = {access for each, access in found.items() if ":" not in each}
+    for each in [each for each in found if denials and ":" in each]:
+        least = access_of(prefixes[0] if each == EVERYWHERE[6] else each, denials)
+        if least != found[each]:
+            found[each] = least if over_ipv4 == {least} and not neighbours else Access.NONE
     differing = {each for each, access in found.items() if access != usual}
     kept = {each: access for each, access in found.items() if not differing.isdisjoint(supernets(each))}
     return kept | {"": usual}

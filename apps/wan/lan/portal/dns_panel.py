@@ -9,6 +9,7 @@ from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.engine.name_access import Access, name_access
 from apps.wan.lan.portal.specs import groups_of, site_prefixes
+from apps.wan.shared.engine.addresses import EVERYWHERE
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, gateway_panels
 from apps.wan.zones.engine.rules import rules_of
 from nfvportal.plugins import Cell, SitePanel
@@ -41,7 +42,11 @@ def _panel(own: GatewayPanels) -> SitePanel:
     )
     names, rows = LanSpec(sites=sites, groups=groups_of(rules)), []
     for row in status.networks if has_resolver else ():
-        access = name_access(row.name, row.zone, row.prefixes, rules, names)
+        neighbours = [
+            each.prefixes[0] for each in status.networks if each.device == row.device and each != row
+        ]
+        access = name_access(row.name, row.zone, row.prefixes, rules, names, neighbours)
+        access.pop(EVERYWHERE[6], None)  # no host is told to ask from such an address
         others = "; ".join(f"{prefix}: {WORDS[each]}" for prefix, each in access.items() if prefix)
         if row.interface == REMOTE_INTERFACE:
             access[""] |= Access.PUBLIC

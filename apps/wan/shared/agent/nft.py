@@ -1,7 +1,7 @@
 """How the records of a spec are written in nftables rules."""
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from ipaddress import IPv4Address, IPv4Network, IPv6Address, collapse_addresses
+from ipaddress import IPv4Address, IPv6Address, collapse_addresses, ip_network
 
 from apps.wan.formats.pair_spec import GatewayLink, ReservationSpec
 from apps.wan.qos.engine.traffic_classes import Match, ranges_of
@@ -22,8 +22,9 @@ def prefix_set(name: str, version: int, prefixes: Iterable[str]) -> str:
 
 
 def prefix_list(prefixes: Iterable[str]) -> str:
-    """Return an anonymous set of some IPv4 prefixes, which may overlap."""
-    return listed(map(str, collapse_addresses(map(IPv4Network, prefixes))))
+    """Return an anonymous set of some prefixes of one IP version, which may overlap."""
+    networks = collapse_addresses(map(ip_network, prefixes))  # type: ignore[type-var]  # of one version
+    return listed(map(str, networks))
 
 
 def interface_set(name: str, interfaces: Iterable[str]) -> str:

@@ -23,11 +23,15 @@ class DnsRules:
 
     Args:
         own_servers: the prefixes in which a filtered host may still ask other name servers.
-        sent_by: returns the match for the packets from a network.
+        sent_by: returns the alternative matches for the packets from a network.
     """
 
     def __init__(
-        self, lan: LanSpec, version: int, own_servers: Sequence[str], sent_by: Callable[[Network], str]
+        self,
+        lan: LanSpec,
+        version: int,
+        own_servers: Sequence[str],
+        sent_by: Callable[[Network], Sequence[str]],
     ) -> None:
         self._lan, self._version, self._ip = lan, version, FAMILIES[version]
         self._own_servers, self._sent_by = own_servers, sent_by
@@ -61,7 +65,7 @@ class DnsRules:
             "redirection",
             RESOLVER_REDIRECTION,
             f"{TO_PORT} 53 {self._ip} daddr @resolver goto to_view",
-            *(f"{self._sent_by(each)} {elsewhere}" for each in self._filtered),
+            *(f"{match} {elsewhere}" for each in self._filtered for match in self._sent_by(each)),
         )
         if self._lan.counts_usage and (ports := [str(each.port) for each in self._views if each.filters]):
             limit = f"limit rate {LOGGED_PER_S}/second burst {2 * LOGGED_PER_S} packets"
@@ -71,7 +75,9 @@ class DnsRules:
     def in_transit(self) -> Iterator[str]:
         """Yield the rules that keep filtered hosts from other resolvers."""
         elsewhere = f"{TO_PORT} {{ 53, {DOT_PORT} }} {self._ip} daddr != @own_servers"
-        return (f"{self._sent_by(network)} {elsewhere} goto resolver" for network in self._filtered)
+        return (
+            f"{match} {elsewhere} goto resolver" for each in self._filtered for match in self._sent_by(each)
+        )
 
     def to_views(self) -> Iterator[str]:
         """Yield the input rules for the views' ports. The chain ``queries`` judges what was redirected."""
@@ -98,4 +104,4 @@ class DnsRules:
         }
         for prefix, each in actions.items() if any(actions.values()) else ():
             source = f"{self._ip} saddr {prefix} " if prefix else ""
-            yield f"{self._sent_by(network)} {source}{each or 'return'}"
+            yield from (f"{match} {source}{each or 'return'}" for match in self._sent_by(network))

@@ -8,7 +8,7 @@ hooks instead of the forward hook, and has no interface on the side of the other
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from functools import cache, partial
+from functools import cache
 from itertools import product
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -16,8 +16,8 @@ from typing import Final, NamedTuple
 from apps.wan.formats.direct_spec import DIRECT_INTERFACE, DIRECT_PORT, DIRECT_PROBE_PORT
 from apps.wan.formats.dns_views import running_views
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
-from apps.wan.formats.lan_ipv6 import counterparts, openings
-from apps.wan.formats.lan_spec import NO_LAN, NTP_PORT, PROTOCOLS, LanSpec, is_mac
+from apps.wan.formats.lan_ipv6 import openings
+from apps.wan.formats.lan_spec import NO_LAN, NTP_PORT, PROTOCOLS, LanSpec, Network, is_mac
 from apps.wan.formats.pair_spec import PairSpec
 from apps.wan.formats.remote_spec import HIDDEN_PREFIX, REMOTE_INTERFACE
 from apps.wan.internet.engine.policy import PRIVATE
@@ -27,6 +27,7 @@ from apps.wan.shared.agent.nft import interface_set, prefix_list, prefix_set, se
 from apps.wan.shared.engine.addresses import of_version, version_of
 from apps.wan.shared.engine.site_prefixes import PRIVATE as LOCAL_RANGES
 from apps.wan.shared.engine.site_prefixes import containing, is_default_route
+from apps.wan.zones.agent.counterparts import Counterparts
 from apps.wan.zones.agent.dns_rules import TO_PORT, DnsRules
 from apps.wan.zones.agent.group_sets import GroupSets
 from apps.wan.zones.agent.host_names import Addresses
@@ -43,7 +44,7 @@ from apps.wan.zones.engine.rules import (
 )
 from nfvportal.agent.lists import PREFIXES
 from nfvportal.common.inputs.services import Service
-from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set
+from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set, quoted
 from nfvportal.datapath.linux.numbers import (
     GUARD_ZONES_FORWARD,
     GUARD_ZONES_INPUT,
@@ -192,16 +193,11 @@ class _Table:
             Outcomes(site.lan, version, counts=counts, exports=site.exports),
         )
         self._rules = [(at, rule) for at, rule in enumerate(site.lan.rules, 1) if self._is_in_force(rule)]
-        self._counterparts = cache(partial(counterparts, site.lan))
+        self._counterparts = cache(Counterparts(site.lan, site.pairs if version == 6 else ()).of)
         self._local_ranges = listed(of_version(version, LOCAL_RANGES))
         self._known_matches = cache(self._matches)
         self._reached: dict[int, ZoneRule] = {}
-        self._dns = DnsRules(
-            site.lan,
-            version,
-            site.own_servers,
-            lambda network: self._matches(Endpoint("network", network.name), _SENDER)[0],
-        )
+        self._dns = DnsRules(site.lan, version, site.own_servers, self._sent_by)
 
     def parts(self) -> Iterator[str]:
         """Yield its sets and chains."""
@@ -209,6 +205,14 @@ class _Table:
         chains = list(self._chains())
         yield from self._outcomes.parts(self._reached)
         yield from chains
+
+    def _sent_by(self, network: Network) -> list[str]:
+        """On an interface with several networks, a link-local address counts for each."""
+        matches, whole = (
+            self._matches(Endpoint("network", network.name), _SENDER),
+            f'iifname "{network.device}"',
+        )
+        return matches + [f"{whole} ip6 saddr fe80::/10"] * (self._version == 6 and whole not in matches)
 
     def _is_in_force(self, rule: ZoneRule) -> bool:
         if self._counts:
@@ -415,14 +419,15 @@ class _Table:
     def _end_matches(self, rule: ZoneRule, endpoint: Endpoint, end: _End, *, is_source: bool) -> list[str]:
         is_widened = not self._counts and rule.action == "allow" and self._groups.has_hosts(endpoint)
         public = [f"{self._ip} {end.address} != {self._local_ranges}"] * is_widened
-        is_denial = rule.action == "deny"
-        own = (
-            self._counterparts(endpoint, is_denial=is_denial, is_source=is_source)
-            if self._version == 6
-            else ()
-        )
-        implied = [f"ip6 {end.address} {listed(own)}"] if own else []
-        return [*self._known_matches(endpoint, end), *public, *implied]
+        matches = [*self._known_matches(endpoint, end), *public]
+        if self._version == 6:
+            implied = self._counterparts(endpoint, is_denial=rule.action == "deny", is_source=is_source)
+            if implied.devices:
+                matches.append(f"{end.interface}name {quoted(implied.devices)}")
+            if implied.prefixes:
+                spared = f" ip6 {end.address} != {listed(implied.spared)}" if implied.spared else ""
+                matches.append(f"ip6 {end.address} {prefix_list(implied.prefixes)}{spared}")
+        return matches
 
     def _services(self, services: Collection[Service], server: _End) -> list[str]:
         found = [

@@ -1,16 +1,17 @@
 """What the rules of ``rules.py`` decide for a connection, without installing them."""
 
 from collections.abc import Iterable
-from functools import cache, partial
+from functools import cache
 from typing import Final, NamedTuple
 
 from apps.wan.formats.dns_views import filters_of, view_of
 from apps.wan.formats.gateway_spec import STANDBY_INTERFACE, STANDBY_PORT, SYNC_PORT
-from apps.wan.formats.lan_ipv6 import counterparts, openings
+from apps.wan.formats.lan_ipv6 import openings
 from apps.wan.formats.lan_spec import NTP_PORT, PROTOCOLS, Forward
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.shared.engine.addresses import of_version, version_of
 from apps.wan.shared.engine.site_prefixes import containing, supernets
+from apps.wan.zones.agent.counterparts import Counterparts
 from apps.wan.zones.agent.dns_rules import DOT_PORT
 from apps.wan.zones.agent.rules import Site
 from apps.wan.zones.engine.rules import INTERNET_ONLY, ISOLATED, PEOPLE, TRUSTED, Endpoint, ZoneRule
@@ -63,7 +64,7 @@ class Policy:
         self.is_inside = cache(lambda address: bool(containing(address, inside)))
         self._rules = [rule for rule in site.lan.rules if rule not in site.idle]
         self._prefixes = cache(lambda endpoint: set(site.lan.prefixes_of(endpoint)))
-        self._counterparts = cache(partial(counterparts, site.lan))
+        self._counterparts = cache(Counterparts(site.lan, site.pairs).of)
         self._openings = openings(site.lan)
         self._is = cache(self._matches)
         self._listed = cache(lambda name, version: set(site.listed_prefixes(name, version)))
@@ -148,7 +149,7 @@ class Policy:
             implied = self._counterparts(
                 endpoint, is_denial=rule.action == "deny", is_source=end is opened.client
             )
-            if containing(end.address, implied):
+            if implied.has(end.address, end.interface):
                 continue
             if not self._is(Endpoint("sites") if is_gone and rule.action == "deny" else endpoint, end):
                 return False

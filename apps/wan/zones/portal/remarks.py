@@ -7,7 +7,7 @@ from typing import Final
 
 from django.contrib.auth.models import User
 
-from apps.wan.formats.lan_ipv6 import global_prefixes, is_partly_named
+from apps.wan.formats.lan_ipv6 import is_partly_named
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.portal.models import LanNetwork, ZonePolicy
 from apps.wan.lan.portal.selectors import LanStatus
@@ -63,7 +63,12 @@ class Remarks:
             return ""
         if (home := self._home_of(rule.source)) and home == self._home_of(rule.destination):
             return f"Not enforced: both ends are in or behind the network {home}, so they can bypass the gateway."
-        return self._widened(rule.source)
+        if names := self._widened(rule.source):
+            return f"In IPv6, it applies to all hosts of {names}."
+        names = self._widened(rule.destination)
+        return (
+            names and f"In IPv6, it also applies to the other hosts of {names} that have no open IPv6 ports."
+        )
 
     def _missing(self, action: str, end: Endpoint) -> str:
         kind, name = end
@@ -102,14 +107,12 @@ class Remarks:
         own = row.prefixes
         return [*own, *(each.prefix for each in self._routes if containing(each.via, own))]
 
-    def _widening(self, source: Endpoint) -> str:
-        """See ``counterparts``."""
-        rows = [
-            each for each in self._networks if each.ipv6_subnet is not None or global_prefixes(each.prefixes)
-        ]
-        named = prefixes_in(source.members(self._groups)) if rows else ()
+    def _widening(self, end: Endpoint) -> str:
+        """Return the networks with IPv6 of which an end names a part; see ``Counterparts``."""
+        rows = [each for each in self._networks if each.ipv6_subnet is not None or each.address6]
+        named = prefixes_in(end.members(self._groups)) if rows else ()
         names = [each.name for each in rows if is_partly_named(each.prefixes[0], named)]
-        return f"In IPv6, it applies to all hosts of {', '.join(names)}." if names else ""
+        return ", ".join(names)
 
 
 def rule_warnings(records: Sequence[ChangeRecord]) -> Iterator[str]:

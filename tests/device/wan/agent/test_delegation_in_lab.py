@@ -179,6 +179,42 @@ def test_rules_that_name_ipv4_addresses_hold_for_ipv6(wan):
     assert not connects("net", "host", "2001:db8:a:1::25", PORT)
 
 
+def test_a_denial_by_ipv4_address_holds_for_private_addresses_and_the_resolver(wan):
+    networks = STAFF | {"address6": "fd00:1::1/64"}, GUESTS | {"address6": "fd00:3::1/64"}
+    servers = "10.1.1.1", "fd00:1::1", "2001:db8:a:1::1", link_local("a-gw", "lan0") + "%eth0"
+
+    def apply(*rules):
+        configure(wan, networks=networks, rules=list(rules), reservations=[MAIL])
+
+    def answering():
+        def answer(server):
+            command = inside("host", "dig", "+short", "+tries=1", "+time=2", f"@{server}", "mail.lan")
+            return subprocess.run(command, capture_output=True, text=True, check=False).stdout.split()
+
+        return [each for each in servers if HOST in answer(each)]
+
+    def reaches_guest():
+        return connects("host", "guest", "fd00:3::7", PORT)
+
+    apply("deny 10.1.2.77 to any")
+    wait_until(lambda: reaches_guest() and answering() == list(servers), "nothing is denied")
+    for rule in ("deny 10.1.1.77 to any", "deny 10.1.1.77 to gateway udp:53"):
+        apply(rule)
+        wait_until(lambda: "10.1.1.1" in answering(), "other hosts ask over IPv4")
+        assert answering() == ["10.1.1.1"]
+        with at("a-gw"):
+            query = Packet("fd00:1::25", "fd00:1::1", "udp", destination_port=53)
+            assert next(iter(trace_exchange(query))).verdict == "dropped"
+    for rule in (f"deny {HOST} to any", f"deny {HOST} to 10.1.3.2", "deny any to 10.1.3.0/24"):
+        apply(rule)
+        assert not reaches_guest()
+        assert traces("fd00:1::25", "fd00:3::7", PORT)[0].verdict == "dropped"
+    apply("allow fd00:1::25 to any", "deny 10.1.1.77 to any")
+    wait_until(lambda: reaches_guest() and "fd00:1::1" in answering(), "an earlier rule makes an exception")
+    for machine, address in (("host", "fd00:1::25"), ("guest", "fd00:3::7")):
+        ip(machine, f"address delete {address}/64 dev eth0")
+
+
 def test_dhcpv6_gives_a_host_its_reserved_address_and_dns_has_it(wan, tmp_path):
     configure(wan, reservations=[MAIL | {"ipv6_suffix": "::2525"}])
     (tmp_path / "conf").write_text("ipv6only\nnoipv6rs\nia_na\n")

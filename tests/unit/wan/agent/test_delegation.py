@@ -3,16 +3,20 @@
 import os
 import struct
 import time
+from dataclasses import replace
 from ipaddress import ip_network
+from types import SimpleNamespace
 
 import pytest
 
-from apps.wan.formats.lan_ipv6 import counterparts, openings
-from apps.wan.formats.lan_spec import LanSpec
+from apps.wan.formats.lan_ipv6 import openings
+from apps.wan.formats.lan_spec import LanSpec, StaticRoute
 from apps.wan.lan.agent.delegation.client import DelegationClient
 from apps.wan.lan.agent.delegation.leases import parse_lease
+from apps.wan.lan.agent.networks.dnsmasq import dhcp_lines
+from apps.wan.zones.agent.counterparts import Counterparts
 from apps.wan.zones.agent.rules import Site
-from apps.wan.zones.agent.verdicts import End, Opened, Policy
+from apps.wan.zones.agent.verdicts import GATEWAY, End, Opened, Policy
 from apps.wan.zones.engine.rules import Endpoint
 from nfvportal.common.inputs.records import record
 
@@ -69,6 +73,7 @@ def test_a_prefix_outlasts_a_rewrite_and_a_step_of_the_clock_but_not_its_lifetim
 
 def site(*rules):
     network = {"name": "lan", "interface": "lan0", "address": "10.1.1.1/24", "address6": "fd00:1::1/64"}
+    network["dhcp"] = {"first": "10.1.1.100", "last": "10.1.1.199", "lease_minutes": 60}
     host = {
         "mac": "02:00:00:00:00:25",
         "address": "10.1.1.25",
@@ -86,29 +91,62 @@ def test_only_a_global_address_has_open_ports():
 
 
 @pytest.mark.parametrize(
-    ("endpoint", "usual", "denied"),
+    ("endpoint", "allowed", "is_denied", "spared"),
     [
-        (("prefix", "10.0.0.0/8"), ["2001:db8:a:1::/64"], ["2001:db8:a:1::/64"]),
-        (("site", "own"), ["2001:db8:a:1::/64"], ["2001:db8:a:1::/64"]),
-        (("range", "10.1.1.20-10.1.1.29"), ["2001:db8:a:1::25"], ["2001:db8:a:1::/64"]),
-        (("prefix", "10.1.1.7/32"), [], ["2001:db8:a:1::/64"]),
-        (("prefix", "10.1.2.7/32"), [], []),
-        (("any",), [], []),
+        (("prefix", "10.0.0.0/8"), ["2001:db8:a:1::/64"], True, []),
+        (("site", "own"), ["2001:db8:a:1::/64"], True, []),
+        (("range", "10.1.1.20-10.1.1.29"), ["2001:db8:a:1::25"], True, []),
+        (("prefix", "10.1.1.7/32"), [], True, ["fd00:1::25", "2001:db8:a:1::25"]),
+        (("prefix", "10.1.2.7/32"), [], False, []),
+        (("any",), [], False, []),
     ],
 )
-def test_what_ipv4_addresses_stand_for(endpoint, usual, denied):
-    assert counterparts(site(), Endpoint(*endpoint), is_denial=False, is_source=True) == usual
-    assert counterparts(site(), Endpoint(*endpoint), is_denial=True, is_source=True) == denied
+def test_what_ipv4_addresses_stand_for(endpoint, allowed, is_denied, spared):
+    def implied(**use):
+        return tuple(map(list, Counterparts(site(), []).of(Endpoint(*endpoint), **use)))
+
+    assert implied(is_denial=False, is_source=True) == (allowed, [], [])
+    assert implied(is_denial=True, is_source=True) == ([], [], ["lan0"] * is_denied)
+    own = ["2001:db8:a:1::/64", "fd00:1::/64"]
+    assert implied(is_denial=True, is_source=False) == (own * is_denied, spared, [])
 
 
-def test_a_fixed_global_prefix_follows_only_denials():
-    network = {"name": "lan", "interface": "lan0", "address": "10.1.1.1/24", "address6": "2001:db8:1::1/64"}
-    lan, whole = record(LanSpec)("lan", {"networks": [network]}), Endpoint("prefix", "10.1.1.0/24")
-    assert counterparts(lan, whole, is_denial=True, is_source=True) == ["2001:db8:1::/64"]
-    assert counterparts(lan, whole, is_denial=False, is_source=True) == []
+@pytest.mark.parametrize(
+    ("named", "denied"),
+    [
+        ("10.2.1.7/32", ["fd00:2:1::7"]),
+        ("10.2.0.0/15", ["fd00:2:1::7", "fd00:3:1::7"]),
+        ("10.9.0.7/32", ["fd00:9::7"]),
+        ("10.1.1.7/32", []),
+        ("192.0.2.7/32", []),
+    ],
+)
+def test_a_denial_of_hosts_behind_a_tunnel_or_router_takes_the_ipv6_prefixes_there(named, denied):
+    routes = StaticRoute("10.9.0.0/24", "10.1.1.2"), StaticRoute("fd00:9::/64", "fd00:1::2")
+    branches = [
+        SimpleNamespace(side="b", branch_prefixes=(f"10.{at}.1.0/24", f"fd00:{at}:1::/64")) for at in (2, 3)
+    ]
+    counterparts = Counterparts(replace(site(), routes=routes), branches)
+    for is_source in (True, False):
+        implied = counterparts.of(Endpoint("prefix", named), is_denial=True, is_source=is_source)
+        assert [
+            each for each in ("fd00:2:1::7", "fd00:3:1::7", "fd00:9::7") if implied.has(each, "")
+        ] == denied
+
+
+def test_hosts_are_not_told_of_a_resolver_address_that_refuses_them():
+    def is_advertised(*rules):
+        return "[fd00:1::1]" in "".join(dhcp_lines(site(*rules), "4,1800"))
+
+    assert is_advertised("deny 10.1.1.0/24 to internet")
+    assert not is_advertised("deny 10.1.1.7 to internet")
+    assert is_advertised("allow fd00:1::9 to internet", "deny 10.1.1.7 to internet")
 
 
 def test_a_preview_knows_that_a_denial_by_ipv4_address_ends_ipv6_connections():
     opened = Opened(End("2001:db8:a:1::9999", "lan0"), End("2001:db8:ff::6", "wan1"), "tcp", 443)
     assert Policy(Site(site("deny 10.1.2.7 to internet"), [])).allows(opened)
     assert not Policy(Site(site("deny 10.1.1.7 to internet"), [])).allows(opened)
+    query = Opened(End("fd00:1::9999", "lan0"), End("fd00:1::1", GATEWAY), "udp", 53)
+    assert Policy(Site(site("deny 10.1.2.7 to internet"), [])).allows(query)
+    assert not Policy(Site(site("deny 10.1.1.7 to internet"), [])).allows(query)

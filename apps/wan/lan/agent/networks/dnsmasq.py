@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from ipaddress import ip_interface
 from typing import Final
 
+from apps.wan.formats.dns_views import answers_over_ipv6
 from apps.wan.formats.lan_ipv6 import reserved_in
 from apps.wan.formats.lan_spec import MAX_HOSTS, LanSpec, Network
 from apps.wan.lan.engine.dhcp_options import (
@@ -107,7 +108,9 @@ def _network_lines(tag: str, network: Network, lan: LanSpec, advertised: str) ->
     yield f"dhcp-range=set:{tag},{dhcp.first},{dhcp.last},{own.netmask},{dhcp.lease_minutes}m"
     if network.zone != TRUSTED:  # so that a guest cannot take the name of a trusted host
         yield f"domain={network.name}.{dns.domain},{own.network}"
-    fixed = [_ip(each) for each in (network.address, network.address6) if each]
+    fixed = [_ip(network.address)]
+    if network.address6 and answers_over_ipv6(lan, network):
+        fixed.append(_ip(network.address6))
     servers = fixed if dns.has_resolver else dns.servers
     defaults = {ROUTER: str(own.ip), DNS_SERVER: ",".join(of_version(4, servers))}
     if lan.serves_time:

@@ -50,6 +50,7 @@ from nfvportal.datapath.linux.dns import (
 )
 
 LOOKUP_WITHIN_S: Final = 2.0
+_ONLY_IPV4: Final = "this address may resolve no names; the rules judge its host by its IPv4 address"
 _NO_UNBOUND: Final = Result(
     "lan",
     "failed",
@@ -167,7 +168,8 @@ class ViewsPart(Part):
         if asked.source in {*lan.blocked_hosts, *self.state.blocked_addresses}:
             return write_record(HostResolution("refused", rule=PRESET_DENIALS["blocked"]))
         if view and not view.access:
-            return write_record(HostResolution("refused", rule=PRESET_DENIALS["names"]))
+            rule = _ONLY_IPV4 if version_of(asked.source) == 6 else PRESET_DENIALS["names"]
+            return write_record(HostResolution("refused", rule=rule))
         port = view.port if view else 0
         query = address_query(asked.name, version_of(asked.source))
         try:
