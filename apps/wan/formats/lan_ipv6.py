@@ -58,3 +58,8 @@ def openings(lan: LanSpec) -> list[Opening]:
 def is_partly_named(prefix: str, named: Collection[str]) -> bool:
     """Whether some addresses and prefixes cover a part of a network, but none of them all of it."""
     return supernets(prefix).isdisjoint(named) and any(containing(each, [prefix]) for each in named)
+
+
+def changing_among(named: Iterable[str], delegations: Collection[str], fixed: Collection[str]) -> str:
+    """Return the first of some prefixes that lies in a delegated one, and in no network's fixed one; or empty."""
+    return next((each for each in named if containing(each, delegations) and not containing(each, fixed)), "")

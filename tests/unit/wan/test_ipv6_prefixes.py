@@ -4,6 +4,7 @@ import pytest
 
 from apps.chains.seeds import catalogue_seed
 from apps.wan.lan.portal.models import LanNetwork
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Device, Interface
 from tests.support.chains import deployed, runnable, servers_report
 from tests.support.configuration import apply
@@ -106,13 +107,62 @@ def test_the_page_says_that_a_denial_of_some_hosts_takes_the_whole_network(deleg
     assert "In IPv6, it applies to all hosts of lan." in page_of(delegating, tabs=["security"])
 
 
-def test_the_preview_warns_of_a_rule_that_names_a_delegated_address(delegating):
+def use_policy(client, *rules):
+    post(client, "zone-policies", 201, name="mail", rules=list(rules))
+    apply({"wan.lan_settings": [{"gateway": "shop-gw", "zone_policy": "mail"}]})
+
+
+def rules_apply(*rules):
+    apply({"wan.zone_policies": [{"name": "mail", "rules": list(rules)}]})
+
+
+@pytest.mark.parametrize(
+    ("named", "advice"),
+    [
+        ("2001:db8:a::25", "write 10.11.1.25, whose reservation follows the prefix"),
+        ("2001:db8:a::26", "a reservation with the IPv6 suffix ::26, and write its IPv4 address"),
+        ("2001:db8:a::30-2001:db8:a::3f", "give the hosts reservations"),
+        ("2001:db8:a::1", "write gateway"),
+        ("2001:db8:a::/64", "write network:lan or 10.11.1.0/24"),
+        ("2001:db8:a::/56", "write network:NAME or zone:NAME"),
+    ],
+)
+def test_a_rule_that_names_a_delegated_address_is_refused_with_the_form_that_lasts(delegating, named, advice):
+    add(delegating, "dhcp-reservations", **HOST, ipv6_suffix="::25")
     delegate("2001:db8:a::")
+    use_policy(delegating, "deny 2001:db8:77::/48 to network:lan")
+    with pytest.raises(InvalidInputError, match=advice):
+        rules_apply(f"deny internet to {named}")
+
+
+def test_no_other_way_leads_a_delegated_address_to_the_gateway(delegating):
+    delegate("2001:db8:a::")
+    reason = "2001:db8:a::25 is in a prefix that the provider of shop-gw can change"
     form = FormPage(delegating, "/wan/gateways/shop-gw/policies/add/")
-    assert (
-        "stops matching when the provider changes" in form.send(rules="deny internet to 2001:db8:a::25").text
-    )
-    assert "stops matching" not in form.send(rules="deny 2001:db8:77::/48 to network:lan").text
+    assert reason in form.send(rules="deny internet to 2001:db8:a::25").text
+    with pytest.raises(InvalidInputError, match=reason):
+        use_policy(delegating, "deny internet to 2001:db8:a::25")
+    apply({"rule_groups": [{"name": "mail", "entries": ["2001:db8:77::25"]}]})
+    rules_apply("deny internet to addresses:mail")
+    apply({"wan.lan_settings": [{"gateway": "shop-gw", "zone_policy": "mail"}]})
+    with pytest.raises(InvalidInputError, match=reason):
+        apply({"rule_groups": [{"name": "mail", "entries": ["2001:db8:a::25"]}]})
+    with pytest.raises(InvalidInputError, match="block the host's MAC address"):
+        apply({"wan.lan_settings": [{"gateway": "shop-gw", "blocked_hosts": ["2001:db8:a::25"]}]})
+
+
+def test_a_rule_that_is_older_than_the_delegation_is_marked_and_blocks_no_other_change(delegating):
+    use_policy(delegating, "deny internet to 2001:db8:a::25")
+    delegate("2001:db8:a::")
+    rules_apply("deny internet to 2001:db8:a::25", "deny any to internet tcp:25")
+    apply({"wan.lan_settings": [{"gateway": "shop-gw", "zone_policy": "mail", "serves_time": True}]})
+    assert "stops matching when the provider changes" in page_of(delegating, tabs=["security"])
+
+
+def test_a_fixed_prefix_may_be_named_although_it_is_delegated(delegating):
+    add(delegating, "networks", **GUESTS, address6="2001:db8:a:7::1/64")
+    delegate("2001:db8:a::")
+    use_policy(delegating, "deny internet to 2001:db8:a:7::25")
 
 
 def test_chains_get_a_prefix_together_with_the_network(delegating):

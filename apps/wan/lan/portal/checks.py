@@ -19,6 +19,7 @@ from apps.wan.formats.lan_spec import (
     MAX_NETWORKS,
     MAX_OPTIONS,
     MAX_SOURCES,
+    is_mac,
     parse_host,
     parse_open_ports,
 )
@@ -41,10 +42,12 @@ from apps.wan.zones.engine.rules import (
     ZONES,
     ZoneRule,
     is_comment,
+    named_ipv6,
     names_in,
     parse_rule,
     rules_of,
 )
+from apps.wan.zones.portal.delegated import undelegated_check
 from apps.wan.zones.portal.groups import policy_groups_check
 from nfvportal.common.checks import choice_of, list_of, text_of
 from nfvportal.common.errors import InvalidInputError
@@ -56,6 +59,7 @@ from nfvportal.common.inputs.values import parse_mac, parse_port_ranges, quoted
 from nfvportal.plugins import PortUse
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.inventory.ports import ports_check
+from nfvportal.portal.lists.groups import groups_named
 from nfvportal.portal.lists.models import Kind
 from nfvportal.portal.lists.selectors import lists_check
 
@@ -194,6 +198,7 @@ def settings_clean(row: LanSettings, site: SiteRows) -> None:
     row.exits = _each("exits", row.exits, lambda _, each: str(each), MAX_NETWORKS)
     if row.exits:
         exits_clean(row)
+    _delegated_addresses_check(row)
     if row.zone_policy and any(each.schedule for each in rules_of(row.zone_policy.rules)):
         _time_zones_check("zone_policy", Site.objects.filter(pk=row.gateway.site_id))
     has_servers = row.name_servers or row.forwarded_domains
@@ -208,6 +213,20 @@ def settings_clean(row: LanSettings, site: SiteRows) -> None:
         raise InvalidInputError("forwarded_domains", "needs the DNS resolver")
     if site.settings.get(row.gateway_id, row) != row:
         raise InvalidInputError("gateway", f"{row.gateway} already has LAN settings")
+
+
+def _delegated_addresses_check(row: LanSettings) -> None:
+    """What is stored already may stay, so that the other settings can still be changed."""
+    rules = rules_of(row.zone_policy.rules) if row.zone_policy else ()
+    blocked = {each for each in row.blocked_hosts if ":" in each and not is_mac(each)}
+    named = named_ipv6(rules, groups_named({each for rule in rules for each in rule.references}))
+    if not (named or blocked):
+        return
+    stored = LanSettings.objects.filter(pk=row.pk).first() or LanSettings()
+    if stored.zone_policy_id != row.zone_policy_id:
+        undelegated_check("zone_policy", named, [row.gateway_id])
+    added = sorted(blocked.difference(stored.blocked_hosts))
+    undelegated_check("blocked_hosts", added, [row.gateway_id], "block the host's MAC address")
 
 
 def _helper(field: str, value: object) -> str:
@@ -229,12 +248,14 @@ def policy_clean(row: ZonePolicy) -> None:
             raise InvalidInputError("rules", f"rule {len(rules) + 1}: {error.limit}") from error
         lines.append(str(rules[-1]))
     list_of("rules", rules, 0, MAX_RULES, "rules")
-    policy_groups_check(rules)
+    members = policy_groups_check(rules)
     if row.pk and any(each.schedule for each in rules):
         _time_zones_check("rules", Site.objects.filter(devices__lan_settings__zone_policy=row))
     named = {name for rule in rules for name in rule.names("site")}
-    if named and row.pk:
+    if row.pk:
         stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
+        added = set(named_ipv6(rules, members)).difference(named_ipv6(rules_of(stored), members))
+        undelegated_check("rules", sorted(added), row.users.values_list("gateway", flat=True))
         named -= names_in(stored, "site")
     if unknown := named and named.difference(
         Site.objects.filter(name__in=named).values_list("name", flat=True)

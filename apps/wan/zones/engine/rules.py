@@ -19,6 +19,7 @@ from nfvportal.common.inputs.groups import (
     host_names_in,
     parse_host_name,
     parse_range,
+    prefixes_in,
     split_port_groups,
 )
 from nfvportal.common.inputs.services import Service, parse_services
@@ -146,6 +147,12 @@ def parse_rule(field: str, value: object) -> ZoneRule:
     if len(comment := " ".join(comment.split())) > 200 or not comment.isprintable():
         raise InvalidInputError(field, "a comment must have at most 200 printable characters")
     return ZoneRule(found[1], source, destination, services, comment, schedule)
+
+
+def named_ipv6(rules: Iterable[ZoneRule], groups: Groups) -> list[str]:
+    """Return the IPv6 prefixes in some rules and their groups."""
+    ends = dict.fromkeys(end for rule in rules for end in (rule.source, rule.destination))
+    return [each for end in ends for each in prefixes_in(end.members(groups)) if ":" in each]
 
 
 def rule_key(text: str) -> str:

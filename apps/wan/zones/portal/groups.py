@@ -11,8 +11,9 @@ from apps.wan.forwards.portal.checks import forward_groups_check
 from apps.wan.forwards.portal.services import forwards_check
 from apps.wan.lan.portal.models import PortForward, ZonePolicy
 from apps.wan.zones.engine.rules import MAX_GROUP_MEMBERS, ZoneRule, rules_of
+from apps.wan.zones.portal.delegated import undelegated_check
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.common.inputs.groups import MAX_HOST_NAMES
+from nfvportal.common.inputs.groups import ADDRESSES, MAX_HOST_NAMES, Groups, prefixes_in
 from nfvportal.plugins import GroupUse
 from nfvportal.portal.config.section import object_url
 from nfvportal.portal.inventory.models import Device
@@ -21,8 +22,8 @@ from nfvportal.portal.lists.groups import groups_required
 _LIKELY: Final = "addresses:|ports:"
 
 
-def policy_groups_check(rules: Collection[ZoneRule]) -> None:
-    """Raise ``InvalidInputError`` unless the groups of some rules exist, and fit a gateway together."""
+def policy_groups_check(rules: Collection[ZoneRule]) -> Groups:
+    """Return the groups of some rules. Raise ``InvalidInputError`` unless they exist, and fit a gateway together."""
     references = {each for rule in rules for each in rule.references}
     groups = groups_required("rules", references) if references else {}
     if sum(map(len, groups.values())) > MAX_GROUP_MEMBERS:
@@ -33,6 +34,7 @@ def policy_groups_check(rules: Collection[ZoneRule]) -> None:
         raise InvalidInputError(
             "rules", f"can have at most {MAX_HOST_NAMES} host names, with those of its groups"
         )
+    return groups
 
 
 def group_uses() -> Iterator[GroupUse]:
@@ -42,7 +44,7 @@ def group_uses() -> Iterator[GroupUse]:
         references = {each for rule in rules for each in rule.references}
         gateways = _with_standbys(list(policy.users.values_list("gateway", flat=True)))
         yield GroupUse(
-            f"the zone policy {policy}", url, references, gateways, partial(policy_groups_check, rules)
+            f"the zone policy {policy}", url, references, gateways, partial(_policy_check, rules, gateways)
         )
     forwards = PortForward.objects.filter(Q(ports__iregex=_LIKELY) | Q(sources__iregex=_LIKELY))
     for row in forwards.select_related("gateway__site"):
@@ -57,6 +59,12 @@ def _with_standbys(gateway_ids: list[int]) -> list[int]:
         *gateway_ids,
         *Device.objects.filter(stands_by__gateway__in=gateway_ids).values_list("pk", flat=True),
     ]
+
+
+def _policy_check(rules: Collection[ZoneRule], gateway_ids: list[int]) -> None:
+    members = (own for name, own in policy_groups_check(rules).items() if name.startswith(ADDRESSES))
+    named = [each for own in members for each in prefixes_in(own) if ":" in each]
+    undelegated_check("rules", named, gateway_ids)
 
 
 def _forward_check(row: PortForward) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 from django.contrib.auth.models import User
 
-from apps.wan.formats.lan_ipv6 import is_partly_named
+from apps.wan.formats.lan_ipv6 import changing_among, is_partly_named
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
 from apps.wan.lan.portal.models import LanNetwork, ZonePolicy
 from apps.wan.lan.portal.selectors import LanStatus
@@ -15,6 +15,7 @@ from apps.wan.lan.portal.specs import groups_of
 from apps.wan.shared.engine.addresses import of_version
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.zones.engine.rules import Endpoint, ZoneRule, rules_of
+from apps.wan.zones.portal.delegated import delegations_in, lasting_form
 from apps.wan.zones.portal.selectors import hidden_rules
 from nfvportal.common.inputs.groups import host_names_in, prefixes_in
 from nfvportal.portal.config.models import ChangeRecord
@@ -35,8 +36,7 @@ class Remarks:
         self._sites = set(Site.objects.filter(name__in=named).values_list("name", flat=True))
         self._routes = list(self._gateway.static_routes.all()) if rules else []
         self._public = {f"{each.address}/32": each for each in self._gateway.public_addresses.all() if rules}
-        delegations = status.report.services.get("delegations", {}).values()
-        self._delegated = [each["prefix"] for each in delegations if each.get("prefix")]
+        self._delegated = delegations_in(status.report)
         self._lack_of, self._changing_in = cache(self._missing), cache(self._changing)
         self._home_of, self._widened = cache(self._home), cache(self._widening)
 
@@ -55,10 +55,8 @@ class Remarks:
             inner = public.host or "of the forward's target"
             return f"No effect: rules see a packet after NAT, so name the address {inner}."
         if changing := self._changing_in(rule.source) or self._changing_in(rule.destination):
-            return (
-                f"It stops matching when the provider changes the prefix of {changing}. Name the network, or the "
-                "IPv4 address of the host's reservation."
-            )
+            form = lasting_form(changing, self._delegated, self._networks)
+            return f"It stops matching when the provider changes the prefix of {changing}; {form}."
         if rule.action != "deny":
             return ""
         if (home := self._home_of(rule.source)) and home == self._home_of(rule.destination):
@@ -89,9 +87,7 @@ class Remarks:
         """Return an address of an end that a provider has delegated, and that no network has as a fixed one."""
         fixed = [prefix for row in self._networks for prefix in row.prefixes]
         named = of_version(6, prefixes_in(end.members(self._groups))) if self._delegated else ()
-        return next(
-            (each for each in named if containing(each, self._delegated) and not containing(each, fixed)), ""
-        )
+        return changing_among(named, self._delegated, fixed)
 
     def _home(self, end: Endpoint) -> str:
         """Return the network that has all hosts of an end, also behind its routers. Remote devices pass the gateway."""

@@ -173,6 +173,8 @@ def test_rules_that_name_ipv4_addresses_hold_for_ipv6(wan):
         wan, rules=["allow 10.1.1.77 to internet", "deny network:staff to internet"], reservations=[MAIL]
     )
     assert not source("host")
+    configure(wan, rules=["deny internet to 2001:db8:a:1::25"])
+    wait_until(lambda: "stops matching" in str(wan.branch.state(ROLE).get("health")), "it is a fault")
     opened = MAIL | {"ipv6_open_ports": "tcp"}
     configure(wan, rules=[f"deny internet to {HOST} tcp:{PORT}"], reservations=[opened])
     assert connects("net", "host", "2001:db8:a:1::25", PORT + 1, PATIENCE_S)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from apps.wan.diagnostics.engine.diagnosis import Result
-from apps.wan.formats.lan_ipv6 import subnet_of
+from apps.wan.formats.lan_ipv6 import changing_among, subnet_of
 from apps.wan.formats.lan_spec import LanSpec, Network
 from apps.wan.formats.uplink_spec import UplinkSpec
 from apps.wan.internet.engine.policy import LOCAL
@@ -15,6 +15,7 @@ from apps.wan.lan.agent.delegation.client import DelegationClient
 from apps.wan.shared.agent.part import Delegation, GatewayState, Part
 from apps.wan.shared.agent.uplinks import own_policy
 from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.zones.engine.rules import named_ipv6
 from nfvportal.agent.role import RoleContext
 from nfvportal.datapath.linux.trace_records import Trace
 from nfvportal.datapath.linux.uplinks import find_ipv6_router
@@ -38,6 +39,7 @@ class DelegationPart(Part):
         self._clients = {each.name: DelegationClient(each) for each in self._folder.glob("*")}
         self._problems: Mapping[str, str] = {}
         self._report: Mapping[str, object] = {}
+        self._named: Sequence[str] = ()
         self._complete_s = time.monotonic()
 
     async def reconcile(self) -> None:
@@ -54,7 +56,9 @@ class DelegationPart(Part):
         report = {"delegations": list(self._uplink_states()), "ipv6_subnets": subnets} if subnets else {}
         state.has_news |= report != self._report
         self._report = report
-        state.set_findings(self, self._findings(subnets))
+        if state.is_new:
+            self._named = named_ipv6(lan.rules, lan.groups or {})
+        state.set_findings(self, [*self._findings(subnets), *self._changing_rules()])
 
     def with_addresses(self, lan: LanSpec) -> LanSpec:
         """Return LAN settings with the delegated addresses; the same object if it has them."""
@@ -139,6 +143,14 @@ class DelegationPart(Part):
         else:
             problem = next(filter(None, self._problems.values()), "no provider has delegated a prefix")
         return {"name": network.name, "prefix": prefix, "problem": problem}
+
+    def _changing_rules(self) -> Iterator[Result]:
+        """The portal refuses such a rule, unless it is older than the delegation."""
+        fixed = [prefix for each in self.state.settings.lan.networks for prefix in each.fixed_prefixes]
+        delegations = [each.prefix for each in self.state.delegations.values()]
+        if delegations and (prefix := changing_among(self._named, delegations, fixed)):
+            words = f"A zone rule names {prefix}, and stops matching when the provider changes that prefix."
+            yield Result("lan", "failed", words, "The site's Security tab says what to write instead.")
 
     def _findings(self, subnets: Sequence[Mapping[str, str]]) -> list[Result]:
         lacking = [each for each in subnets if each["problem"]]
