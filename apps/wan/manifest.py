@@ -616,7 +616,7 @@ MANIFEST = AppManifest(
     settings={
         "INTERNET_TARGETS": Setting(
             "1.1.1.1,8.8.8.8,9.9.9.9",
-            "health check targets of every gateway that has none of its own: one to four IPv4 addresses, which "
+            "health check targets of every gateway that has none of its own: one to four addresses, which "
             "it pings through each uplink",
             check="apps.wan.formats.settings:check_targets",
         ),

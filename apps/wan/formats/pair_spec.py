@@ -15,8 +15,10 @@ from apps.wan.internet.engine.policy import (
     HEADQUARTERS,
     LOCAL,
     MAX_MATCHES,
+    MAX_TARGETS,
     MODES,
     parse_inbound,
+    parse_target,
     parse_targets,
 )
 from apps.wan.pairs.engine.detector import DetectorConfig
@@ -249,7 +251,8 @@ class InternetPolicy:
 
     Args:
         mode: for traffic that none of ``classes`` matches.
-        targets: addresses that are pinged through each provider.
+        targets: IPv4 addresses that are pinged through each provider.
+        targets6: those for the providers that have delegated a prefix; see ``ipv6_targets``.
         inbound: only in a spec that an agent of 0.12 has saved; see ``FirewallSpec``.
         adds_default_route: whether ``0.0.0.0/0`` is routed to the headquarters although it is no remote prefix.
         remote_prefixes: for a headquarters, the destinations that it does not translate.
@@ -267,6 +270,7 @@ class InternetPolicy:
     remote_prefixes: Annotated[tuple[str, ...], items(prefix(4), 0, MAX_MATCHES), OMIT] = ()
     falls_back: Annotated[bool, flag_of, OMIT] = False
     balances: Annotated[bool, flag_of, OMIT] = False
+    targets6: Annotated[tuple[str, ...], items(parse_target, 0, MAX_TARGETS), OMIT] = ()
 
     def uses(self, mode: str) -> bool:
         """Whether any traffic has this mode."""

@@ -17,7 +17,7 @@ STANDBY_TIMES_S: Final = (5, 600)
 
 def check_targets(text: str) -> str:
     """Return health check targets, separated by commas. Raises ``InvalidInputError``."""
-    addresses = list_of("", list(dict.fromkeys(split_list(text))), 1, MAX_TARGETS, "IPv4 addresses")
+    addresses = list_of("", list(dict.fromkeys(split_list(text))), 1, MAX_TARGETS, "addresses")
     return ",".join(parse_targets("", addresses))
 
 

@@ -74,7 +74,7 @@ class InternetPolicySettings:
         tuple[str, ...],
         Setting(
             "health check targets",
-            "IPv4 addresses pinged through each provider. Default: the portal's setting INTERNET_TARGETS.",
+            "Addresses pinged through each provider. Default: the portal's setting INTERNET_TARGETS.",
             GROUP,
             check=parse_targets,
         ),

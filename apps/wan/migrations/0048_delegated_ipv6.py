@@ -31,4 +31,9 @@ class Migration(migrations.Migration):
             name='ipv6_subnet',
             field=models.PositiveSmallIntegerField(blank=True, help_text='Its number in the prefix that a provider delegates: 0 for the first network, 1 for the next. Empty: none.', null=True, validators=[django.core.validators.MaxValueValidator(255)], verbose_name='IPv6 subnet from providers'),
         ),
+        migrations.AlterField(
+            model_name='wansettings',
+            name='internet_targets',
+            field=models.JSONField(blank=True, db_default=[], default=list, help_text="Addresses pinged through each provider. Default: the portal's setting INTERNET_TARGETS.", verbose_name='health check targets'),
+        ),
     ]

@@ -6,6 +6,7 @@ from tests.bed.dhcpv6 import delegating, needs_dhcpv6
 from tests.bed.faults import black_hole
 from tests.bed.network import ip
 from tests.bed.offices import host_of
+from tests.bed.portal import INTERNET_TARGETS
 from tests.bed.traffic import connection, connects
 from tests.support.waiting import wait_until
 from tests.system.office.paris import FORMS, GATEWAY, HOST, explained, page, tab
@@ -39,6 +40,10 @@ def test_delegation_failover_an_open_port_and_a_new_prefix(operator):
         network = operator.row("wan/networks", {"gateway": GATEWAY, "name": "lan"})
         page(operator, f"{FORMS}/networks/{network['id']}/").save(ipv6_subnet=2)
         wait_until(lambda: source_at("paris-isp1") == "2001:db8:a:2::25", "the host has IPv6")
+        operator.wait(lambda: status().get("wan1") == ("unknown", FIRST), "nothing has checked it")
+        operator.change(
+            "wan/wan-settings", {"gateway": GATEWAY}, internet_targets=[*INTERNET_TARGETS, SERVER]
+        )
         expected = {"wan1": ("up", FIRST), "wan2": ("up", SECOND), "lan": ("up", "2001:db8:a:2::/64")}
         operator.wait(lambda: status() == expected, "the portal knows the prefixes")
 

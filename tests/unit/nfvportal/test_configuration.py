@@ -154,11 +154,12 @@ def test_health_check_targets_are_a_list_or_text(start):
     ("value", "message"),
     [
         ("ping.example", "'ping.example' must be the IPv4 address of a remote host"),
-        ("192.0.2.6, 2001:db8::1", "'2001:db8::1' must be the IPv4 address"),
-        ([], "must be a list of 1 to 4 IPv4 addresses"),
-        (False, "must be a list of 1 to 4 IPv4 addresses"),
-        (",", "must be a list of 1 to 4 IPv4 addresses"),
-        ([f"192.0.2.{last}" for last in range(1, 6)], "must be a list of 1 to 4 IPv4 addresses"),
+        ("192.0.2.6, fd00::1", "'fd00::1' must be the IPv4 address .* or a global IPv6 address"),
+        ("2001:db8::1", "must have an IPv4 address too"),
+        ([], "must be a list of 1 to 4 addresses"),
+        (False, "must be a list of 1 to 4 addresses"),
+        (",", "must be a list of 1 to 4 addresses"),
+        ([f"192.0.2.{last}" for last in range(1, 6)], "must be a list of 1 to 4 addresses"),
     ],
 )
 def test_an_apps_check_of_its_setting_stops_the_start(start, value, message):

@@ -80,7 +80,7 @@ def test_a_pair_without_targets_follows_the_portal_wide_setting(branch, settings
     )
     page = admin_client.get(f"/config/objects/wan.site_pairs/{branch.pk}/").text
     assert 'placeholder="Default: 192.0.2.7, 192.0.2.8"' in page
-    specs_after(branch, internet_targets=["192.0.2.9"])
+    specs_after(branch, internet_targets=["192.0.2.9", "2001:db8::9"])
     assert sent() == ("192.0.2.9",)
 
 

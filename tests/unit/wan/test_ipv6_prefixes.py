@@ -35,9 +35,10 @@ def delegating(admin):
     return admin
 
 
-def delegate(prefix, problem=""):
+def delegate(prefix, problem="", health="up"):
     subnets = [{"name": "lan", "prefix": prefix and f"{prefix}/64", "problem": problem}]
     uplinks = [{"name": "wan1", "prefix": prefix and f"{prefix}/56", "problem": ""}]
+    uplinks[0] |= {"health": health} if health else {}
     state_report(
         networks=[],
         ipv6_subnets=subnets,
@@ -86,6 +87,10 @@ def test_the_states_say_only_what_the_gateway_has_reported(delegating):
     delegate("", "no provider has delegated a prefix")
     assert states(delegating) == [("lan", "degraded"), ("wan1", "idle"), ("wan2", "idle")]
     assert "Its network has no global IPv6 prefix" in page_of(delegating)
+    for health, state in (("", "unknown"), ("unknown", "unknown"), ("down", "down")):
+        delegate("2001:db8:a::", health=health)
+        assert states(delegating)[:2] == [("lan", "unknown"), ("wan1", state)]
+        assert ("2001:db8:a::25" in page_of(delegating, tabs=["security"])) == (health != "down")
     delegate("2001:db8:a::")
     assert states(delegating) == [("lan", "up"), ("wan1", "up"), ("wan2", "idle")]
     assert "2001:db8:a::25" in page_of(delegating, tabs=["security"])

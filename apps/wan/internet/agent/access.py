@@ -15,6 +15,7 @@ from apps.wan.formats.lan_spec import PROVIDERS
 from apps.wan.formats.link_feedback import with_avoided
 from apps.wan.formats.pair_spec import ClassAccess, InternetPolicy, PairSpec, QueuedClass
 from apps.wan.formats.uplink_spec import UplinkSpec
+from apps.wan.internet.agent.ipv6_checks import Ipv6Way
 from apps.wan.internet.agent.ipv6_rules import delegated_of
 from apps.wan.internet.agent.providers import ProviderPath, Providers
 from apps.wan.internet.agent.rules import (
@@ -30,7 +31,8 @@ from apps.wan.internet.agent.rules import (
     name_sets,
 )
 from apps.wan.internet.agent.turned_off import classify_again
-from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF
+from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF, ipv6_targets
+from apps.wan.lan.engine.values import host_address
 from apps.wan.shared.agent.learned_names import LearnedNames
 from apps.wan.shared.agent.marks import HEADQUARTERS_MARK, UNTRANSLATED_MARK, id_of, provider_mark
 from apps.wan.shared.agent.part import GatewayState
@@ -141,6 +143,8 @@ class InternetAccess:
         self._classes = [each for pair in steered for each in pair.classes]
         self._hub_rules = headquarters_rules(backhauled, networks) if backhauled and networks else ""
         await self._install()
+        ways = _ipv6_ways(networks) if networks else {}  # only now do the rules translate their pings
+        self.providers.ipv6.follow(ways, ipv6_targets(policy.targets, policy.targets6) if policy else ())
         state.name_sets = name_sets(policy) if policy else {}
         if self._is_backhauled and not is_backhauled:  # they have no NAT, and it cannot be added
             for mark in (HEADQUARTERS_MARK, REVERSED_MARK):
@@ -160,6 +164,7 @@ class InternetAccess:
     async def close(self) -> None:
         """Stop the health checks. The kernel keeps using the active provider."""
         self._names.watch(())
+        self.providers.ipv6.follow({}, ())
         async with self._installing:
             await self.providers.watch([], ())
 
@@ -251,6 +256,21 @@ class InternetAccess:
             ) and exits.marks:  # the kernel does this only for masquerading
                 for mark in lost:
                     await asyncio.to_thread(delete_connections, mark)
+
+
+def _ipv6_ways(networks: Networks) -> dict[str, Ipv6Way]:
+    subnets = networks.delegated.subnets if networks.delegated else ()
+    return {
+        name: Ipv6Way(
+            mark,
+            {
+                host_address(each.prefix, "::1"): each.outside[name]
+                for each in subnets
+                if name in each.outside
+            },
+        )
+        for name, mark in networks.uplinks.items()
+    }
 
 
 def _return_marks(branch: Sequence[PairSpec]) -> dict[int, PairSpec]:

@@ -12,8 +12,9 @@ from apps.wan.formats.lan_spec import LanSpec
 from apps.wan.lan.engine.values import host_address
 from apps.wan.shared.agent.marks import PROVIDER_MARKS, UNTRANSLATED_MARK
 from apps.wan.shared.agent.nft import prefix_set, rejection, service_match
-from apps.wan.shared.agent.part import Delegation
+from apps.wan.shared.agent.part import Delegation, Ipv6Line
 from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.uplinks.engine.provider_health import DOWN
 from nfvportal.datapath.linux.nftables import chain, listed, quoted
 from nfvportal.datapath.linux.numbers import (
     AFTER_SNAT,
@@ -64,6 +65,17 @@ def _subnets(lan: LanSpec, delegations: Mapping[str, Delegation]) -> Iterator[Su
         }
         own_openings = [each for each in opened if prefix and containing(each.address, [prefix])]
         yield Subnet(network.device, prefix, outside, chosen.get(network.prefixes[0], ""), own_openings)
+
+
+def with_working_ipv6(
+    usable: Sequence[str], working: Sequence[str], lines: Mapping[str, Ipv6Line]
+) -> tuple[list[str], list[str]]:
+    """Return the uplinks for ``delegation_chains``, given those that it would get by the checks of IPv4."""
+    lost = {name for name, each in lines.items() if each.is_lost}
+    failed = {name for name, each in lines.items() if each.state == DOWN}
+    held = {name for name, each in lines.items() if each.is_held}
+    best_first = sorted(working, key=held.__contains__)
+    return [name for name in usable if name not in lost], [name for name in best_first if name not in failed]
 
 
 def refusals(reason: str) -> tuple[str, str]:
@@ -129,7 +141,11 @@ def _return_path(subnets: Sequence[Subnet], marks: Mapping[str, int]) -> Iterato
     )
     yield chain("reply", "", f"ct mark {PROVIDER_MARKS} meta mark set ct mark")
     yield chain(
-        "own_reply", REPLY_STEERING, "meta mark 0 ct direction reply ip6 daddr != @internal goto reply"
+        "own_reply",
+        REPLY_STEERING,
+        "meta mark 0 ct direction reply ip6 daddr != @internal goto reply",
+        # So that ``leak_guard`` ends a health check which began without its translation.
+        f"meta mark {PROVIDER_MARKS} icmpv6 type echo-request ct mark set meta mark",
     )
 
 

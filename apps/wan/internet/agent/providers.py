@@ -12,12 +12,13 @@ from apps.wan.bonding.engine.link_shares import EXTRA_RTT_MS, HOST_SHARE, host_s
 from apps.wan.formats.batches import Columns
 from apps.wan.formats.pair_spec import GatewayLink, PairSpec
 from apps.wan.formats.uplink_spec import UplinkSpec
+from apps.wan.internet.agent.ipv6_checks import Ipv6Checks
 from apps.wan.internet.agent.measurements import UplinkMeasurements
 from apps.wan.internet.agent.open_hosts import open_hosts
 from apps.wan.internet.agent.rules import HOST_GROUPS, Exits
 from apps.wan.shared.agent.echo import EchoSocket
 from apps.wan.shared.agent.marks import provider_mark
-from apps.wan.shared.agent.part import GatewayState, ProviderDns
+from apps.wan.shared.agent.part import GatewayState, Ipv6Line, ProviderDns
 from apps.wan.uplinks.engine.link_condition import LinkCondition
 from apps.wan.uplinks.engine.ping_meter import PingMeter
 from apps.wan.uplinks.engine.provider_health import (
@@ -85,6 +86,7 @@ class Providers:
         # By mark, the preferred one first.
         self._watched: dict[int, _Watched] = {}
         self._measurements = UplinkMeasurements(state, sample)
+        self.ipv6 = Ipv6Checks()
         self._balances = False
         self._shares: tuple[int, ...] = ()
         self._given: object = None
@@ -176,6 +178,7 @@ class Providers:
             {mark: each.path.resolvers for mark, each in own.items() if self._shares and each.path.resolvers},
             {mark: each.links[0][1].name if each.links else each.uplink.name for mark, each in own.items()},
             frozenset(each.uplink.name for each in self._watched.values() if each.is_dead),
+            self._state.ipv6_lines,
         )
 
     def _usable_marks(self) -> tuple[int, ...]:
@@ -192,7 +195,9 @@ class Providers:
             while True:
                 for each, echo in checks:
                     _send(each, echo, targets, self._meter(each))
+                self.ipv6.send()
                 await asyncio.sleep(TICK_S)
+                self.ipv6.receive()
                 for each, echo in checks:
                     _receive(each, echo, targets, self._meter(each))
                 self._measurements.step(kernel, now_s := time.monotonic())
@@ -221,7 +226,11 @@ class Providers:
             _note_outage(each)
         for each in (each for each in backups if each.health.is_active):
             each.mtu.next_s = min(each.mtu.next_s, now_s + REPLY_WITHIN_S)
-        report = list(map(_reported, self._watched.values()))
+        lines = self.ipv6.judge(providers, now_s)
+        if lines != self._state.ipv6_lines:
+            self._state.ipv6_lines = lines
+            self._state.pass_due.set()
+        report = [_reported(each, lines.get(each.uplink.name)) for each in self._watched.values()]
         if report != self.report:
             self.report = report
             self._state.report_soon()
@@ -294,9 +303,10 @@ def _hosts_elsewhere(exits: Exits, marks: Sequence[int]) -> dict[int, frozenset[
     return {mark: each for mark, each in hosts.items() if each}
 
 
-def _reported(each: _Watched) -> dict[str, object]:
+def _reported(each: _Watched, ipv6: Ipv6Line | None) -> dict[str, object]:
     health, mtu = each.health, {"mtu_bytes": each.mtu.limit_bytes} if each.mtu.limit_bytes else {}
     more = {"is_sharing": health.is_sharing, "impairment": each.quality.impairment, "outages": each.outages}
+    more["has_failed_ipv6"] = ipv6 is not None and ipv6.state == DOWN and health.state != DOWN
     facts = {
         "uplink": each.uplink.name,
         "state": health.state,

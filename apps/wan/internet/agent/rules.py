@@ -15,10 +15,11 @@ from typing import Final
 
 from apps.wan.formats.lan_spec import PROTOCOLS, Exit, Forward
 from apps.wan.formats.pair_spec import InternetPolicy, PairSpec, QueuedClass
-from apps.wan.internet.agent.ipv6_rules import Delegated, delegation_chains, refusals
+from apps.wan.internet.agent.ipv6_rules import Delegated, delegation_chains, refusals, with_working_ipv6
 from apps.wan.internet.engine.policy import HEADQUARTERS, LOCAL, OFF, PRIVATE
 from apps.wan.shared.agent.marks import HAIRPIN_MARK, HEADQUARTERS_MARK, PROVIDER_MARKS, UNTRANSLATED_MARK
 from apps.wan.shared.agent.nft import interface_set, matches_of, prefix_set, rejection
+from apps.wan.shared.agent.part import Ipv6Line
 from nfvportal.datapath.linux.nftables import FAMILIES, chain, listed, named_set, quoted
 from nfvportal.datapath.linux.numbers import (
     AFTER_DNAT,
@@ -103,6 +104,7 @@ class Exits:
         own_resolvers: mark -> the name servers of that provider, which may answer only its own customers.
         links: mark -> link, of those that work.
         dead: the uplinks through which nothing replies.
+        ipv6: by uplink, of those whose IPv6 is checked.
     """
 
     marks: tuple[int, ...] = ()
@@ -114,6 +116,7 @@ class Exits:
     own_resolvers: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
     links: Mapping[int, str] = field(default_factory=dict)
     dead: frozenset[str] = frozenset()
+    ipv6: Mapping[str, Ipv6Line] = field(default_factory=dict)
 
     def mark_of(self, host: str) -> int:
         """Return the provider of an IPv4 host that is not kept elsewhere."""
@@ -148,6 +151,7 @@ def branch_rules(
     failed = (name for name in usable if networks.uplinks[name] not in exits.links)
     working = [name for name in usable if networks.uplinks[name] in exits.links]
     working += (name for name in failed if name not in exits.dead)
+    usable, working = with_working_ipv6(usable, working, exits.ipv6)
     ipv6 = [
         *_exit_filter(policy, networks, 6, _clamps(exits, 6), exits.dead),
         *(

@@ -4,8 +4,8 @@ Each parser raises ``InvalidInputError``.
 """
 
 import contextlib
-from collections.abc import Mapping
-from ipaddress import IPv4Address
+from collections.abc import Mapping, Sequence
+from ipaddress import IPv6Network, ip_address
 from typing import Final
 
 from apps.wan.qos.engine.traffic_classes import SWITCHES, Match, parse_match
@@ -26,6 +26,12 @@ PRIVATE: Final = (
     "169.254.0.0/16",
     "fc00::/7",
 )
+_GLOBAL_IPV6: Final = IPv6Network("2000::/3")
+_SAME_OVER_IPV6: Final = {
+    "1.1.1.1": "2606:4700:4700::1111",
+    "8.8.8.8": "2001:4860:4860::8888",
+    "9.9.9.9": "2620:fe::fe",
+}
 
 
 def parse_class_modes(field: str, value: object) -> Mapping[str, str]:
@@ -44,16 +50,31 @@ def parse_class_modes(field: str, value: object) -> Mapping[str, str]:
 
 def parse_targets(field: str, value: object) -> tuple[str, ...]:
     """Return the addresses of a list of health check targets."""
-    return tuple(_target(field, item) for item in list_of(field, value, 0, MAX_TARGETS))
+    targets = tuple(parse_target(field, item) for item in list_of(field, value, 0, MAX_TARGETS))
+    if targets and all(":" in each for each in targets):
+        raise InvalidInputError(field, "must have an IPv4 address too")
+    return targets
 
 
-def _target(field: str, item: object) -> str:
+def parse_target(field: str, item: object) -> str:
+    """Return the address of one."""
     with contextlib.suppress(ValueError):
-        address = IPv4Address(str(item))
+        address = ip_address(str(item))
         is_local = address.is_loopback or address.is_link_local or address.is_unspecified
-        if not (is_local or address.is_multicast or address.is_reserved):
+        is_routed = address.version == 4 or (address in _GLOBAL_IPV6 and "%" not in str(item))
+        if is_routed and not (is_local or address.is_multicast or address.is_reserved):
             return str(address)
-    raise InvalidInputError(field, f"{item!r:.70} must be the IPv4 address of a remote host, like 192.0.2.6")
+    limit = "must be the IPv4 address of a remote host, like 192.0.2.6, or a global IPv6 address"
+    raise InvalidInputError(field, f"{item!r:.70} {limit}")
+
+
+def ipv6_targets(targets: Sequence[str], targets6: Sequence[str]) -> Sequence[str]:
+    """Return what to ping over IPv6: without such targets, those public resolvers that are pinged over IPv4 anyway.
+
+    >>> ipv6_targets(["9.9.9.9", "192.0.2.6"], []), ipv6_targets(["9.9.9.9"], ["2001:db8::6"])
+    (['2620:fe::fe'], ['2001:db8::6'])
+    """
+    return targets6 or [_SAME_OVER_IPV6[each] for each in targets if each in _SAME_OVER_IPV6]
 
 
 def parse_inbound(field: str, value: object, most: int = MAX_INBOUND) -> tuple[Match, ...]:

@@ -8,6 +8,7 @@ from django.db import models
 from apps.wan.internet.engine.policy import MODES, UNMANAGED
 from apps.wan.internet.settings import INTERNET
 from apps.wan.qos.settings import QOS
+from apps.wan.shared.engine.addresses import of_version
 from apps.wan.shared.portal.columns import column
 from apps.wan.uplinks.settings import UPLINKS
 from nfvportal.portal.inventory.models import Device
@@ -53,6 +54,10 @@ class WanSettings(models.Model):
     def effective_targets(self) -> tuple[str, ...]:
         """The health check targets that the gateway pings."""
         return tuple(self.internet_targets or settings.INTERNET_TARGETS.split(","))
+
+    def targets_of(self, version: int) -> tuple[str, ...]:
+        """Return those of one IP version."""
+        return tuple(of_version(version, self.effective_targets))
 
     def matches_of(self, name: str) -> list[str]:
         """Return the additional matches of a traffic class."""

@@ -30,7 +30,15 @@ def health_message(report: Mapping[str, Any], targets: Sequence[str]) -> str:
         message += f" Its path MTU is {mtu_bytes} bytes; break-out is limited to that."
     if report.get("impairment") and report["state"] != DOWN:
         message += f" It is {report['impairment']}, so new connections prefer another provider."
+    if report.get("has_failed_ipv6"):
+        message += " Its IPv6 gets no reply, so hosts use another provider's, or IPv4."
     return message
+
+
+def impairment_of(report: Mapping[str, Any]) -> str:
+    """Return what is wrong with an uplink that is not down; may be empty."""
+    found: str = report.get("impairment") or "no IPv6" * bool(report.get("has_failed_ipv6"))
+    return found if report.get("state") != DOWN else ""
 
 
 def provider_data(row: WanLink) -> ProviderData | None:
@@ -45,9 +53,9 @@ def provider_data(row: WanLink) -> ProviderData | None:
         "provider": row.link.provider,
         "state": state,
         "is_active": bool(report.get("is_active") or report.get("is_sharing")),
-        "impairment": (report.get("impairment") or "") if state != DOWN else "",
+        "impairment": impairment_of(report),
         "since_s": report.get("since_s"),
-        "message": health_message(report, access.settings.effective_targets),
+        "message": health_message(report, access.settings.targets_of(4)),
     }
 
 

@@ -66,9 +66,10 @@ class Access:
         return InternetPolicy(
             self.mode,
             tuple(ClassAccess(modes[each.name], class_matches(self.settings, each)) for each in own),
-            self.settings.effective_targets,
+            self.settings.targets_of(4),
             falls_back=self.falls_back,
             balances=self.settings.internet_balances,
+            targets6=self.settings.targets_of(6),
         )
 
 

@@ -1,7 +1,7 @@
 """The IPv6 prefixes that a site has from its providers, and its hosts' addresses in them: their states and panels."""
 
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from django.utils.text import capfirst
 
@@ -14,8 +14,25 @@ from apps.wan.lan.portal.models import DhcpReservation, LanNetwork
 from apps.wan.lan.portal.selectors import LanStatus, Status
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_panels import GatewayPanels, status_row
-from apps.wan.uplinks.engine.provider_health import DOWN
+from apps.wan.uplinks.engine.provider_health import DOWN, UNKNOWN
 from nfvportal.plugins import Cell, SitePanel
+
+# What the checks say of an uplink that has a prefix and a router, unless they pass.
+_BY_HEALTH: Final = {
+    DOWN: Status("down", "failed", "IPv6 health checks get no reply. Check the modem and the provider."),
+    UNKNOWN: Status(
+        "unknown",
+        "unverified",
+        "No reply yet. Check the line, or set an IPv6 health check target that replies.",
+    ),
+    "": Status(
+        "unknown", "not checked", "No network uses it, or the health check targets have no IPv6 address."
+    ),
+}
+
+_UNVERIFIED: Final = Status(
+    "unknown", "unverified", "No uplink with this subnet passes the IPv6 health checks."
+)
 
 
 class PrefixState(NamedTuple):
@@ -29,9 +46,11 @@ class PrefixState(NamedTuple):
 def uplink_states(lan: LanStatus) -> Iterator[PrefixState]:
     """Yield the uplinks that ask for a prefix."""
     for name, each in lan.report.services.get("delegations", {}).items():
-        prefix, status = each.get("prefix", ""), lan.status_of(each, "delegated")
+        prefix, status = each.get("prefix", ""), lan.status_of(each, "working")
         if status.state == "up" and not prefix:
             status = Status("idle", "no prefix", "The provider has delegated none.")
+        elif status.state == "up":
+            status = _BY_HEALTH.get(each.get("health", ""), status)
         yield PrefixState(name, status, prefix)
 
 
@@ -52,7 +71,14 @@ def subnet_states(lan: LanStatus) -> Iterator[PrefixState]:
             status = Status("degraded", "no IPv6", f"{capfirst(reported['problem'])}.")
         elif status.state == "up" and not row.has_dhcp:
             status = Status("degraded", "not advertised", "Without DHCP, hosts do not learn the prefix.")
+        elif status.state == "up" and not _is_verified(lan, row):
+            status = _UNVERIFIED
         yield PrefixState(row.name, status, prefix)
+
+
+def _is_verified(lan: LanStatus, network: LanNetwork) -> bool:
+    working = (each for each in uplink_states(lan) if each.status.state == "up")
+    return any(subnet_of(each.prefix, network.ipv6_subnet) for each in working)
 
 
 def prefixes_panel(own: GatewayPanels) -> SitePanel | None:
@@ -66,7 +92,6 @@ def prefixes_panel(own: GatewayPanels) -> SitePanel | None:
         "IPv6 from providers",
         ("Of", "State", "Prefix", "Details"),
         [status_row(Cell(f"{kind} {each.name}"), each.status, each.prefix) for kind, each in states],
-        note="The health checks of a line use IPv4, so they do not notice if only its IPv6 fails.",
     )
 
 
@@ -108,11 +133,20 @@ def public_addresses(lan: LanStatus, host: DhcpReservation) -> list[str]:
 
 def _global_prefixes(lan: LanStatus, network: LanNetwork) -> list[str]:
     found = global_prefixes(network.prefixes)
-    if any(each.name == network.name and each.status.state == "up" for each in subnet_states(lan)):
+    is_assigned = any(
+        each.name == network.name and (each.status.state == "up" or each.status == _UNVERIFIED)
+        for each in subnet_states(lan)
+    )
+    if is_assigned:
         failed = set(lan.gateway.uplinks.filter(report__state=DOWN).values_list("interface__name", flat=True))
-        working = (
-            each for each in uplink_states(lan) if each.status.state == "up" and each.name not in failed
+        reported = lan.report.services.get("delegations", {}).items()
+        delegated = (
+            each["prefix"]
+            for name, each in reported
+            if each.get("prefix")
+            and not each["problem"]
+            and each.get("health") != DOWN
+            and name not in failed
         )
-        delegated = (each.prefix for each in working)
         found += filter(None, (subnet_of(each, network.ipv6_subnet) for each in delegated))
     return found

@@ -23,6 +23,7 @@ from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.rows import NAME, DeviceBatches, DeviceRows, of_kind, rows_of
 from apps.wan.standby.portal.models import Standby
 from apps.wan.standby.portal.services import with_standbys_mark
+from apps.wan.uplinks.engine.provider_health import STATES
 from nfvportal.common.checks import whole_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.records import address, is_plain_ipv4, prefix, read_record, write_record
@@ -60,7 +61,7 @@ FORWARD: Final = Batch("forward", {"name": text(re.compile(r"[\w.@-]{1,130}")), 
 SERVICE: Final = Batch(
     "service",
     {"name": text(re.compile(r"[\w.:/-]{1,43}")), "problem": _PROBLEM},
-    {"lost_count": number(0, 2**53), "prefix": _is_delegated},
+    {"lost_count": number(0, 2**53), "prefix": _is_delegated, "health": text(re.compile("|".join(STATES)))},
 )
 SERVICES: Final = (
     "routes",

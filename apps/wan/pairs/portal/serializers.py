@@ -50,7 +50,7 @@ class InternetProviderSerializer(serializers.Serializer[Any]):
     state = serializers.CharField(help_text="up, unverified, unknown or down")
     is_active = serializers.BooleanField(help_text="Whether new connections use it.")
     impairment = serializers.CharField(
-        help_text="lossy or slow, if break-out prefers other providers for that."
+        help_text="lossy, slow or no IPv6, if break-out prefers other providers for that."
     )
     since_s = serializers.FloatField(allow_null=True)
     message = serializers.CharField()

@@ -8,7 +8,15 @@ import time
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from nfvportal.datapath.linux.icmp import MAGIC, echo_body, echo_request, reply_socket
+from nfvportal.datapath.linux.icmp import (
+    ECHO_REQUEST,
+    ECHO_REQUEST_6,
+    MAGIC,
+    echo_body,
+    echo_request,
+    reply_socket,
+    reply_socket6,
+)
 
 MAX_READS: Final = 256
 MAX_DELAY_S: Final = 3.0
@@ -30,14 +38,19 @@ class Reply(NamedTuple):
 
 
 class EchoSocket:
-    """A raw socket. It can be restricted to one interface, and to the routing table of a mark."""
+    """A raw socket. It can be restricted to one interface, and to the routing table of a mark.
 
-    def __init__(self, interface: str = "", mark: int = 0) -> None:
-        self._interface = interface.encode()
+    Args:
+        source6: the address from which it pings IPv6 targets. Without one, it is for IPv4.
+    """
+
+    def __init__(self, interface: str = "", mark: int = 0, source6: str = "") -> None:
+        self._interface, self._is_ipv6 = interface.encode(), bool(source6)
         self._identifier, self._sequence = secrets.randbits(16), 0
-        self._socket = reply_socket()
+        self._socket = reply_socket6(source6) if source6 else reply_socket()
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
-        self._socket.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
+        if not source6:
+            self._socket.setsockopt(socket.IPPROTO_IP, IP_MTU_DISCOVER, IP_PMTUDISC_PROBE)
         self._socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
 
     def close(self) -> None:
@@ -48,7 +61,8 @@ class EchoSocket:
         """Send a request, padded to a packet size if one is given. One that cannot be sent counts as lost."""
         self._sequence = (self._sequence + 1) & 0xFFFF
         body = _BODY.pack(self._identifier, self._sequence, MAGIC, now_s, size_bytes)
-        request = echo_request(body.ljust((size_bytes - HEADER_BYTES) & ~1, b"\0"))
+        kind = ECHO_REQUEST_6 if self._is_ipv6 else ECHO_REQUEST
+        request = echo_request(body.ljust((size_bytes - HEADER_BYTES) & ~1, b"\0"), kind)
         with contextlib.suppress(OSError):
             # Bound each time: a PPP or USB interface returns with a new index.
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, self._interface)
@@ -58,8 +72,9 @@ class EchoSocket:
         """Yield the waiting replies."""
         with contextlib.suppress(OSError):
             for _ in range(MAX_READS):
-                packet, stamps, _, (sender, _) = self._socket.recvmsg(128, socket.CMSG_SPACE(_TIMESPEC.size))
-                if len(body := echo_body(packet)) >= _BODY.size:
+                packet, stamps, _, (sender, *_) = self._socket.recvmsg(128, socket.CMSG_SPACE(_TIMESPEC.size))
+                body = packet[4:] if self._is_ipv6 else echo_body(packet)
+                if len(body) >= _BODY.size:
                     identifier, _, _, sent_s, size_bytes = _BODY.unpack_from(body)
                     if identifier == self._identifier and 0 <= now_s - sent_s < MAX_DELAY_S:
                         seconds, nanoseconds = _TIMESPEC.unpack(stamps[0][2])

@@ -68,6 +68,21 @@ class Delegation(NamedTuple):
     route: Uplink | None
 
 
+class Ipv6Line(NamedTuple):
+    """What the health checks say of a provider's IPv6. ``state`` is one of ``provider_health.py``.
+
+    Args:
+        is_in_reserve: whether break-out does not use the line, whatever its IPv6 does.
+        is_held: whether it has only just recovered.
+        is_lost: whether it has been down for so long that open connections move.
+    """
+
+    state: str
+    is_in_reserve: bool
+    is_held: bool
+    is_lost: bool
+
+
 @dataclass(slots=True)
 class GatewayState:
     """The spec, and what each part offers to the others. The comments name who writes a field."""
@@ -125,6 +140,7 @@ class GatewayState:
     # Internet access: the uplinks that fail their health checks, and the mode in force; empty if unmanaged.
     down_providers: Callable[[], set[str]] = set
     provider_mtus: Callable[[], Mapping[str, int]] = dict
+    ipv6_lines: Mapping[str, Ipv6Line] = field(default_factory=dict)
     internet_mode: str = ""
     provider_dns: ProviderDns | None = None
     # DNS name -> the nftables sets that the resolver adds its addresses to, as dnsmasq writes them.

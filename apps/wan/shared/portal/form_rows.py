@@ -106,7 +106,7 @@ def dhcp_options() -> RowsField:
 def gateway_rows() -> dict[str, forms.Field]:
     """Return the lists of a gateway's WAN settings."""
     modes = {LOCAL: "local break-out", HEADQUARTERS: "through the headquarters", OFF: "off"}
-    targets = ListField(help_text="IPv4 addresses pinged through each provider.")
+    targets = ListField(help_text="Addresses pinged through each provider.")
     targets.widget.attrs["placeholder"] = f"Default: {', '.join(WanSettings().effective_targets)}"
     return {
         "traffic_classes": ChoicesField(SWITCHES),

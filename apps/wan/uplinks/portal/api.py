@@ -41,7 +41,7 @@ class UplinkStatusSerializer(serializers.Serializer[Uplink]):
     message = serializers.CharField()
     is_active = serializers.BooleanField(help_text="Whether new connections use it.")
     impairment = serializers.CharField(
-        help_text="lossy or slow, if break-out prefers other uplinks for that."
+        help_text="lossy, slow or no IPv6, if break-out prefers other uplinks for that."
     )
     since_s = serializers.FloatField(allow_null=True)
     at_s = serializers.FloatField(allow_null=True, help_text="The time of the measurements.")

@@ -58,10 +58,19 @@ HEALTH: Final = Batch(
         "mtu_bytes": count(68, 65_535),
         "is_sharing": _is_flag,
         "impairment": text(re.compile("|".join(IMPAIRMENTS))),
+        "has_failed_ipv6": _is_flag,
         "outages": _are_outages,
     },
 )
-_STORED: Final = ("state", "is_active", "has_route", "mtu_bytes", "is_sharing", "impairment")
+_STORED: Final = (
+    "state",
+    "is_active",
+    "has_route",
+    "mtu_bytes",
+    "is_sharing",
+    "impairment",
+    "has_failed_ipv6",
+)
 SAMPLES: Final = Batch(
     "uplinks", {"at_s": number(0, 2**32), "uplink": text(NAME)}, {**GATEWAY.optional, **RATES.optional}
 )

@@ -4,12 +4,12 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from django.db.models import Exists, OuterRef, QuerySet
+from django.db.models import Exists, OuterRef, Q, QuerySet
 from prometheus_client.core import GaugeMetricFamily, Metric
 
 from apps.wan.internet.engine.policy import LOCAL
 from apps.wan.internet.portal.models import wan_settings_of
-from apps.wan.internet.portal.selectors import health_message
+from apps.wan.internet.portal.selectors import health_message, impairment_of
 from apps.wan.internet.portal.specs import Access
 from apps.wan.pairs.portal.mapping import at_work
 from apps.wan.pairs.portal.models import SitePair, WanLink
@@ -82,9 +82,9 @@ def uplink_status(uplink: Uplink) -> UplinkStatus:
     return UplinkStatus(
         uplink,
         state,
-        health_message(report, access.settings.effective_targets),
+        health_message(report, access.settings.targets_of(4)),
         bool(report.get("is_active") or report.get("is_sharing")) and access.settings.is_managed,
-        (report.get("impairment") or "") if state != DOWN else "",
+        impairment_of(report),
         report.get("since_s"),
         uplink.latest if is_fresh else {},
     )
@@ -101,7 +101,8 @@ def statuses_by_gateway(uplinks: Iterable[Uplink]) -> dict[Device, list[UplinkSt
 def uplink_faults(sites: QuerySet[Site]) -> dict[int, str]:
     """Return a fault of each site with an uplink that is down or impaired, or has had no reply yet."""
     own = Uplink.objects.filter(tunnels=None, gateway__site__in=sites).order_by()
-    ids = list(own.exclude(report__state=UP, report__impairment=None).values_list("pk", flat=True))
+    fine = Q(report__state=UP, report__impairment=None) & ~Q(report__contains={"has_failed_ipv6": True})
+    ids = list(own.exclude(fine).values_list("pk", flat=True))
     suspects, faults = uplink_list().filter(pk__in=ids) if ids else (), {}
     for each in sorted(map(uplink_status, suspects), key=lambda each: each.state == DOWN):
         if each.impairment or (each.state in (DOWN, UNKNOWN) and each.uplink.report):

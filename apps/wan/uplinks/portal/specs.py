@@ -56,7 +56,7 @@ class UplinkSpecs:
             classes=tuple(
                 QueuedClass(each.name, each.share, class_matches(settings, each)) for each in classes
             ),
-            targets=() if settings.is_managed else settings.effective_targets,
+            targets=() if settings.is_managed else settings.targets_of(4),
             **values_of(settings, InternetOptions, UplinkOptions),
         )
 

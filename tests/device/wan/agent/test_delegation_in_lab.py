@@ -1,5 +1,6 @@
 """IPv6 prefixes from two providers, with a real agent, DHCPv6 server and clients."""
 
+import contextlib
 import re
 import socket
 import subprocess
@@ -11,7 +12,7 @@ from nfvportal.datapath.linux.trace_records import Packet
 from nfvportal.datapath.linux.tracer import trace_exchange
 from tests.bed.dhcpv6 import delegating, link_local, needs_dhcpv6
 from tests.bed.faults import cut
-from tests.bed.network import at, inside, ip, on
+from tests.bed.network import at, inside, ip, nft, on
 from tests.bed.offline_wan import HOST, PORT, SHORT_TIMERS, needs_root_and_wireguard, offline_wan
 from tests.bed.traffic import connection, connects, datagram_source, open_socket, passes
 from tests.bed.wan_specs import ROLE
@@ -55,8 +56,8 @@ def wan(bed):
     return bed[0]
 
 
-def configure(wan, mode="local", networks=(STAFF, GUESTS), **lan):
-    wan.configure(mode, lan={"networks": list(networks), **lan})
+def configure(wan, mode="local", networks=(STAFF, GUESTS), targets6=(SERVER,), **lan):
+    wan.configure(mode, lan={"networks": list(networks), **lan}, targets6=list(targets6))
 
 
 def source(machine):
@@ -134,6 +135,57 @@ def test_a_black_holed_line_fails_over_by_prefix_translation(wan, bed):
                 on("net", "nft flush table inet cut_fiber")
                 wait_source("host", "2001:db8:a:1::25")
                 assert passes(*ends, PATIENCE_S), "a connection stays with the backup"
+    assert bed[1].foreign_count() == foreign_count
+
+
+@contextlib.contextmanager
+def without_ipv6(port):
+    """Drop what a provider should pass on. Its router, DHCPv6 and IPv4 go on."""
+    rule = f"iifname {port} ip6 daddr {SERVER} drop"
+    nft("net", f"table ip6 no_{port} {{ chain lost {{ type filter hook prerouting priority 0; {rule}; }}; }}")
+    try:
+        yield
+    finally:
+        nft("net", f"delete table ip6 no_{port}")
+
+
+def test_a_line_whose_ipv6_alone_fails_is_left_and_reported(wan, bed):
+    def wait_health(*states):
+        wait_until(
+            lambda: tuple(each.get("health") for each in wan.branch.state(ROLE)["delegations"]) == states,
+            str(states),
+        )
+
+    def faults():
+        return str(wan.branch.state(ROLE).get("health"))
+
+    wait_health("up", "up")
+    foreign_count = bed[1].foreign_count()
+    with open_socket("host", "udp", "::") as sender, open_socket("net", "udp", "::") as receiver:
+        assert datagram_source(sender, receiver, SERVER, PATIENCE_S) == "2001:db8:a:1::25"
+        with without_ipv6("fiber"):
+            wait_source("host", "2001:db8:b:1::25")
+            wait_until(
+                lambda: datagram_source(sender, receiver, SERVER) == "2001:db8:b:1::25", "a flow moves"
+            )
+            wait_until(lambda: "eth1 gets no reply to its IPv6" in faults(), "it is a fault")
+            wait_until(
+                lambda: "no reply" in reported(wan, "ipv6_subnets")["guests"][1], "guests have no other"
+            )
+            wait_until(lambda: is_refused_at_once("guest"), "they fall back to IPv4")
+            assert [(each["state"], each.get("has_failed_ipv6")) for each in wan.providers()] == [
+                ("up", True),
+                ("up", None),
+            ]
+            with without_ipv6("lte"):
+                wait_health("down", "down")
+                wait_until(lambda: is_refused_at_once("host"), "all fall back to IPv4")
+                configure(wan, targets6=["2001:db8:ff::7"])
+                wait_health("unknown", "unknown")
+                wait_until(lambda: "IPv6" not in faults(), "a target that never replies is no fault")
+    wait_source("host", "2001:db8:a:1::25")
+    configure(wan)
+    wait_health("up", "up")
     assert bed[1].foreign_count() == foreign_count
 
 

@@ -11,9 +11,11 @@ import pytest
 
 from apps.wan.formats.lan_ipv6 import openings
 from apps.wan.formats.lan_spec import LanSpec, StaticRoute
+from apps.wan.internet.engine.policy import ipv6_targets
 from apps.wan.lan.agent.delegation.client import DelegationClient
 from apps.wan.lan.agent.delegation.leases import parse_lease
 from apps.wan.lan.agent.networks.dnsmasq import dhcp_lines
+from apps.wan.manifest import MANIFEST
 from apps.wan.zones.agent.counterparts import Counterparts
 from apps.wan.zones.agent.rules import Site
 from apps.wan.zones.agent.verdicts import GATEWAY, End, Opened, Policy
@@ -150,3 +152,8 @@ def test_a_preview_knows_that_a_denial_by_ipv4_address_ends_ipv6_connections():
     query = Opened(End("fd00:1::9999", "lan0"), End("fd00:1::1", GATEWAY), "udp", 53)
     assert Policy(Site(site("deny 10.1.2.7 to internet"), [])).allows(query)
     assert not Policy(Site(site("deny 10.1.1.7 to internet"), [])).allows(query)
+
+
+def test_each_default_target_is_also_pinged_over_ipv6():
+    defaults = MANIFEST.settings["INTERNET_TARGETS"].default.split(",")
+    assert len(ipv6_targets(defaults, ())) == len(defaults)

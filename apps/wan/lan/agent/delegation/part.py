@@ -15,6 +15,7 @@ from apps.wan.lan.agent.delegation.client import DelegationClient
 from apps.wan.shared.agent.part import Delegation, GatewayState, Part
 from apps.wan.shared.agent.uplinks import own_policy
 from apps.wan.shared.engine.site_prefixes import containing
+from apps.wan.uplinks.engine.provider_health import DOWN
 from apps.wan.zones.engine.rules import named_ipv6
 from nfvportal.agent.role import RoleContext
 from nfvportal.datapath.linux.trace_records import Trace
@@ -123,16 +124,33 @@ class DelegationPart(Part):
         for name, problem in self._problems.items():
             own = self.state.delegations.get(name)
             lack = _NO_ROUTER.format(name) if own and not own.route else ""
-            yield {"name": name, "prefix": own.prefix if own else "", "problem": problem or lack}
+            line = self.state.ipv6_lines.get(name)
+            health = {"health": line.state} if line else {}
+            yield {"name": name, "prefix": own.prefix if own else "", "problem": problem or lack, **health}
+
+    def _failed(self) -> set[str]:
+        """Return the uplinks of which only the IPv6 is down. The others have an alarm of their own."""
+        down = {name for name, each in self.state.ipv6_lines.items() if each.state == DOWN}
+        return down - self.state.down_providers()
+
+    def _problem_of(self, network: Network) -> str:
+        """Return why a network that has its prefix does not reach the Internet."""
+        delegations, failed = self.state.delegations.items(), self._failed()
+        routed = {
+            name for name, each in delegations if each.route and subnet_of(each.prefix, network.ipv6_subnet)
+        }
+        if not routed:
+            return "no uplink with a prefix has an IPv6 router"
+        reserves = {name for name, each in self.state.ipv6_lines.items() if each.is_in_reserve}
+        if routed & failed and routed <= failed | reserves:
+            return f"IPv6 health checks get no reply through {', '.join(sorted(routed & failed))}"
+        return ""
 
     def _state_of(self, network: Network) -> Mapping[str, str]:
         delegations = self.state.delegations.values()
         prefix = self._offered(network, self.state.settings.lan)
         if network.delegated:
-            is_routed = any(
-                each.route and subnet_of(each.prefix, network.ipv6_subnet) for each in delegations
-            )
-            problem = "" if is_routed else "no uplink with a prefix has an IPv6 router"
+            problem = self._problem_of(network)
         elif prefix:
             problem = f"it takes {prefix} once the portal has given that to the service chains"
         elif delegations:
@@ -153,14 +171,16 @@ class DelegationPart(Part):
             yield Result("lan", "failed", words, "The site's Security tab says what to write instead.")
 
     def _findings(self, subnets: Sequence[Mapping[str, str]]) -> list[Result]:
-        lacking = [each for each in subnets if each["problem"]]
-        if not lacking:
+        faults = [
+            f"The network {each['name']} has no IPv6 Internet: {each['problem']}."
+            for each in subnets
+            if each["problem"]
+        ]
+        faults += (
+            f"The uplink {name} gets no reply to its IPv6 health checks." for name in sorted(self._failed())
+        )
+        if not faults:
             self._complete_s = time.monotonic()
         fix = "See IPv6 from providers on the site's LAN tab."
-        return [
-            Result(
-                "lan", "failed", f"The network {each['name']} has no IPv6 Internet: {each['problem']}.", fix
-            )
-            for each in lacking
-            if time.monotonic() > self._complete_s + PATIENCE_S
-        ]
+        is_lasting = time.monotonic() > self._complete_s + PATIENCE_S
+        return [Result("lan", "failed", each, fix) for each in faults if is_lasting]
