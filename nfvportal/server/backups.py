@@ -84,6 +84,7 @@ def backup_write(target: IO[bytes], paths: Paths, database_url: str) -> None:
     Raises:
         SuperviseError: the database is unreachable, no installed ``pg_dump`` suits it, or the disk is nearly full.
     """
+    _room_check(paths.state, 0)
     with (
         client_for(database_url) as client,
         tempfile.TemporaryFile(dir=paths.state) as spool,
@@ -99,6 +100,11 @@ def backup_write(target: IO[bytes], paths: Paths, database_url: str) -> None:
         spool.seek(0)
         with gzip.open(spool) as sql:
             archive.addfile(_member(DATABASE, size_bytes), sql)
+
+
+def _room_check(folder: Path, size_bytes: int) -> None:
+    if shutil.disk_usage(folder).free < size_bytes + FREE_MIN_BYTES:
+        raise SuperviseError(f"The disk that holds {folder} has too little free space for a backup.")
 
 
 def _member(name: str, size_bytes: int) -> tarfile.TarInfo:
@@ -132,8 +138,7 @@ def _dump(client: Client, spool: IO[bytes], folder: Path) -> int:
         assert pg_dump.stdout is not None
         while chunk := pg_dump.stdout.read(_CHUNK_BYTES):
             sql.write(chunk)
-            if shutil.disk_usage(folder).free < spool.tell() + FREE_MIN_BYTES:  # the archive follows
-                raise SuperviseError(f"The disk that holds {folder} has too little free space for a backup.")
+            _room_check(folder, spool.tell())  # the archive follows
         if pg_dump.wait() != 0:
             said.seek(0)
             raise SuperviseError(_error_message(said.read()))

@@ -34,6 +34,7 @@ from tests.support.waiting import wait_until
 RUNNING: "list[WholePortal]" = []
 MANAGE = (sys.executable, "manage.py")
 READY_WITHIN_S = 600
+FILLER_BYTES = 320 << 20
 DISK_BYTES = 4 << 30  # a limit: memory is taken only for what is written
 # Documentation addresses, so that no gateway of a test pings a public host.
 INTERNET_TARGETS = ("192.0.2.101", "192.0.2.102", "192.0.2.103")
@@ -195,13 +196,23 @@ class WholePortal:
         """Leave no byte free on the disk of the state directory, until the block ends."""
         # PostgreSQL starts anew when a checkpoint or a new file of its log finds no room: neither is due for minutes.
         self.ask("SELECT pg_switch_wal(); CHECKPOINT; SELECT 1")
-        # Refused when more was written since we looked.
-        while not self._resize_disk(shutil.disk_usage(self.paths.state).used):
-            pass
+        filler = self.paths.state / "filler"
+        with filler.open(
+            "wb"
+        ) as file:  # so that the portal's reserve is a small part of the disk, as of a real one
+            os.posix_fallocate(file.fileno(), 0, FILLER_BYTES)
+        self.fill_disk()
         try:
             yield
         finally:
+            filler.unlink()
             self._resize_disk(DISK_BYTES)
+
+    def fill_disk(self) -> None:
+        """In the block of ``full_disk``, also take what has been freed since."""
+        # Refused when more was written since we looked.
+        while not self._resize_disk(shutil.disk_usage(self.paths.state).used):
+            pass
 
     def _resize_disk(self, size_bytes: int) -> bool:
         inside = ["nsenter", "-t", str(self.process.pid), "-m"]

@@ -1,10 +1,12 @@
 """Many agents in one process: ``python -m tests.system.agent_crowd URL FOLDER`` runs one for each line ``name token``.
 
-They are real ones without roles, and all come at once. Together they report ``EVENTS_PER_S``. After each further line,
-and when standard input ends, they wait until the portal has acknowledged all, and print how many there were so far.
+They are real ones without roles, and all come at once. Together they report ``EVENTS_PER_S``, and a summary with every
+tenth. After each further line, and when standard input ends, they wait until the portal has acknowledged all, and print
+how many of each there were so far.
 """
 
 import asyncio
+import math
 import resource
 import ssl
 import sys
@@ -21,6 +23,7 @@ from nfvportal.agent.portal import Portal
 from nfvportal.agent.runner import Agent, AgentOptions
 
 EVENTS_PER_S = 50
+EVENTS_PER_SUMMARY = 10
 # None of them comes back after a restart; a thousand that write to one disk would wait for it.
 runner.KEEP_EVENTS_EVERY_S = 3600.0
 # Real ones have a processor each, ours share one. A TLS context takes 20 ms of it and a handshake 4: a thousand that
@@ -53,13 +56,15 @@ async def play(url: str, folder: Path) -> None:
     asked = loop.run_in_executor(None, sys.stdin.readline)
     for count, agent in enumerate(cycle(agents)):
         if asked.done():
-            while any(agent._outbox.pending_count for agent in agents):  # noqa: ASYNC110  nobody tells
+            while any(agent._outbox.pending_count or len(agent._spool) for agent in agents):  # noqa: ASYNC110  nobody tells
                 await asyncio.sleep(0.05)
-            print(count, flush=True)
+            print(count, math.ceil(count / EVENTS_PER_SUMMARY), flush=True)
             if not asked.result():
                 break
             asked = loop.run_in_executor(None, sys.stdin.readline)
         agent._outbox.add_event("wan.gateway", "wan.counted", {"number": count}, time.time())
+        if count % EVENTS_PER_SUMMARY == 0:
+            agent._spool.add("wan.gateway", [{"number": [count]}])
         await asyncio.sleep(1 / EVENTS_PER_S)
     for agent in agents:
         agent.stop()

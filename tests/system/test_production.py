@@ -1,6 +1,7 @@
 """An installed portal as its units start it: web and fleet processes behind nginx, replaced while they serve."""
 
 import contextlib
+import itertools
 import json
 import os
 import shlex
@@ -14,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import redis
 
 from nfvportal.server import installation
 from nfvportal.server.check import RoundTrip
@@ -26,6 +28,7 @@ from tests.bed.client import Operator
 from tests.bed.portal import WholePortal, whole_portal
 from tests.bed.traffic import repeating
 from tests.support.examples import examples
+from tests.support.form_pages import FormPage
 from tests.support.waiting import PATIENCE_S, wait_until
 
 FILES = files_of(Server("localhost", {"/api/v1/mptcp/captures/": 10**9}))
@@ -206,13 +209,15 @@ class Fleet:
         wait_until(lambda: self.portal.ask(seen) == [(AGENTS,)], "all agents are seen", every_s=0.2)
 
     def check_events(self) -> None:
-        """Check that each event that the agents told is stored once."""
+        """Check that each event that the agents told is stored once, and that their summaries are committed."""
         self._tell("\n")
         assert self.process.stdout is not None
-        count = int(self.process.stdout.readline())
+        count, summary_count = map(int, self.process.stdout.readline().split())
         told = "SELECT count(*), count(DISTINCT data->'number') FROM events_event WHERE type = 'wan.counted'"
         so_far = f"(data->>'number')::int < {count}"  # they go on telling
         assert self.portal.ask(f"{told} AND {so_far}") == [(count, count)]
+        ((stored_count,),) = self.portal.ask("SELECT sum(last_id) FROM inventory_summarystream")
+        assert stored_count >= summary_count
 
     def _tell(self, text: str) -> None:
         assert self.process.stdin is not None
@@ -247,38 +252,97 @@ def test_processes_are_replaced_without_a_failed_request_or_a_lost_event(
     fleet.check_events()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a disk to fill")
-def test_a_full_disk_is_told_on_every_page_and_costs_no_event(
-    machine: Machine, fleet: Fleet, operator: RoundTrip
-) -> None:
-    sessions = "SELECT name, session_id FROM inventory_device ORDER BY name"
-    before = machine.portal.ask(sessions)
-    kept: list[str] = []
+class Writer:
+    """Each method writes, notes what was acknowledged, and returns whether it was refused with the reason."""
 
-    def is_refused() -> bool:
-        """Change something until the disk is full of it; what is acknowledged must stay."""
-        site = {"name": f"full-{len(kept)}", "title": "x" * 200}
+    def __init__(self, portal: WholePortal, operator: Operator) -> None:
+        self.browser, self.valkey = operator.browser, redis.Redis.from_url(portal.paths.valkey_url)
+        self.sites: list[str] = []
+        self.keys: list[str] = []
+        self._names = (f"full-{number}" for number in itertools.count())
+
+    def by_rest(self) -> bool:
+        site = {"name": next(self._names), "title": "x" * 200}
         body = json.dumps(site).encode()
-        status, _, answer = operator.browser.request(
-            "POST", "/api/v1/inventory/sites/", body, "application/json"
-        )
-        if status == 201:
-            kept.append(site["name"])
-            return False
-        assert status == 503, answer
-        return b"is full" in answer
+        status, _, answer = self.browser.request("POST", "/api/v1/inventory/sites/", body, "application/json")
+        return self._is_refused(site["name"], status, 201, answer.decode())
 
-    with machine.portal.full_disk():
-        wait_until(is_refused, "a change is refused")
+    def by_page(self) -> bool:
+        form, name = FormPage(self.browser, "/config/objects/sites/add/"), f"page-{next(self._names)}"
+        if form.send(name=name, title="x" * 200).status == 200:
+            form.confirm()
+        return self._is_refused(name, form.status, 302, form.text)
+
+    def in_valkey(self) -> bool:
+        try:
+            self.valkey.set(key := f"{next(self._names)}.", "x" * 4096, ex=3600)
+        except redis.ResponseError as error:
+            return "No space left" in str(error)
+        self.keys.append(key)
+        return False
+
+    def _is_refused(self, name: str, status: int, acknowledged: int, text: str) -> bool:
+        if status == acknowledged:
+            self.sites.append(name)
+            return False
+        assert status == 503, text
+        return "is full" in text
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make a disk to fill")
+def test_a_full_disk_gets_an_alarm_and_clear_errors_and_loses_nothing(
+    machine: Machine, fleet: Fleet, operator: Operator
+) -> None:
+    portal, writer = machine.portal, Writer(machine.portal, operator)
+    sessions = "SELECT name, session_id FROM inventory_device ORDER BY name"
+    before, backup, reserve = (
+        portal.ask(sessions),
+        portal.paths.state / "old.tar.gz",
+        portal.paths.state / "reserve",
+    )
+    backup.write_text("an earlier backup")
+    capture = (
+        b'--x\r\nContent-Disposition: form-data; name="file"; filename="a.pcap"\r\n\r\ndata\r\n--x--\r\n'
+    )
+    wait_until(reserve.exists, "the portal has its reserve")
+
+    with portal.full_disk():
+        told = "SELECT 1 FROM alarms_alarm WHERE opened_at IS NOT NULL AND words LIKE %s"
+        wait_until(lambda: portal.ask(told, "%/state is % full%"), "the alarm opens", every_s=0.2)
+        wait_until(lambda: not reserve.exists(), "the reserve is used")
+        status, _, answer = operator.browser.request(
+            "POST", "/api/v1/mptcp/captures/", capture, "multipart/form-data; boundary=x"
+        )
+        assert (status, b"not enough disk space" in answer) == (507, True), answer
+        with pytest.raises(AssertionError, match="too little free space for a backup"):
+            portal.manage("backup", str(backup))
+        portal.fill_disk()
+        for write in (writer.in_valkey, writer.by_rest, writer.by_page):
+            wait_until(write, f"a write {write.__name__} is refused")
         for path in ("/", "/devices/", "/wan/", "/alarms/"):
             status, _, page = operator.browser.request("GET", path)
             assert b"Free some disk space" in page, (path, status)
             assert status == 200, path
+
+    wait_until(lambda: not writer.in_valkey(), "Valkey takes writes again")
+    saved_count = len(writer.sites)
+    writer.by_rest()
+    writer.by_page()
+    assert len(writer.sites) == saved_count + 2
     fleet.check_events()
     fleet.wait_seen()
-    assert machine.portal.ask(sessions) == before
-    names = machine.portal.ask("SELECT name FROM inventory_site WHERE name LIKE 'full-%'")
-    assert sorted(names) == sorted((name,) for name in kept)
+    assert portal.ask(sessions) == before
+    stored = {name for (name,) in portal.ask("SELECT name FROM inventory_site")}
+    assert stored >= set(writer.sites)
+    assert not [each for each in stored.difference(writer.sites) if each.startswith("full-")], (
+        "refused by REST"
+    )
+    saved = b"".join(each.read_bytes() for each in portal.paths.valkey_data.glob("*/*.aof"))
+    assert [each for each in writer.keys if each.encode() not in saved] == []
+    assert [each.read_text() for each in backup.parent.glob("old.*")] == ["an earlier backup"]
+    assert not list(portal.paths.state.glob("captures/*"))
+    wait_until(reserve.exists, "the reserve is back")
+    writer.valkey.close()
 
 
 SITES = """

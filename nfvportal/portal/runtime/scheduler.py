@@ -10,8 +10,10 @@ from typing import Any, Final
 
 import redis
 from celery.beat import Scheduler
+from django.conf import settings
 
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.runtime.disk_reserve import reserve_keep
 from nfvportal.portal.runtime.health.heartbeats import server_heartbeat_delete, server_heartbeat_write, valkey
 from nfvportal.portal.runtime.idle_tasks import IdleTasks
 
@@ -56,6 +58,7 @@ class LeasedScheduler(Scheduler):  # type: ignore[misc]  # Celery has no types
         """
         before_s = self._elapsed_s
         self._elapsed_s = now_s = time.monotonic() - self._started_s
+        reserve_keep(settings.PATHS.state)  # here, because no task can be sent once the disk is full
         self._renew()
         periods_s = {name: entry.schedule.seconds for name, entry in self.schedule.items()}
         due = [name for name, every_s in periods_s.items() if now_s // every_s > before_s // every_s]

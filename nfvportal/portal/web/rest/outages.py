@@ -1,5 +1,6 @@
 """What to say when a disk that the portal needs is full, or a server of it does not answer."""
 
+import errno
 import shutil
 from pathlib import Path
 from typing import Final
@@ -35,6 +36,8 @@ def full_disk_words() -> str:
 
 def trouble_words(error: BaseException | None) -> str:
     """Return why a request failed when a server of the portal is to blame; empty when it is the portal."""
+    if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return full_disk_words() or f"A disk of the portal’s server is full. {_GOES_ON}"
     if not isinstance(error, django.db.OperationalError | django.db.InterfaceError | redis.RedisError):
         return ""
     if words := full_disk_words():

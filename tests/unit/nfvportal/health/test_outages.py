@@ -1,5 +1,6 @@
 """An outage of the database is two lines in the log, however many notice."""
 
+import errno
 import logging
 
 import pytest
@@ -8,6 +9,7 @@ from django.db.utils import ConnectionHandler
 from django.utils.connection import ConnectionProxy
 
 from nfvportal.portal.runtime.health import outages
+from nfvportal.portal.web.rest.outages import trouble_words
 
 
 @pytest.mark.django_db(transaction=True)
@@ -43,3 +45,8 @@ def test_an_outage_is_told_when_it_begins_and_when_it_is_over(
     fail(here, "SELECT nonsense")
     here["default"].close()
     assert passed == ["samples of one device", "a session waits: %s"], "what the database answers is told"
+
+
+def test_a_file_without_room_is_no_internal_error() -> None:
+    assert "is full. Free some disk space" in trouble_words(OSError(errno.ENOSPC, "No space left on device"))
+    assert not trouble_words(OSError(errno.EACCES, "Permission denied"))
