@@ -130,6 +130,7 @@ class FleetBed(Operator):
 
     def join(self, *other_servers, sample_s=0):
         tokens = list(json.loads(self.portal.manage("shell", "-c", TOKENS).splitlines()[-1]).items())
+        tokens.sort(key=lambda each: not each[0].startswith("hq"))  # else their branches would raise alarms
         self.gateways = self._spawn(
             "-m",
             "tests.benchmarks.fleet.gateways",

@@ -252,9 +252,10 @@ def policy_clean(row: ZonePolicy) -> None:
     if row.pk and any(each.schedule for each in rules):
         _time_zones_check("rules", Site.objects.filter(devices__lan_settings__zone_policy=row))
     named = {name for rule in rules for name in rule.names("site")}
-    if row.pk:
+    ipv6 = set(named_ipv6(rules, members))
+    if row.pk and (named or ipv6):
         stored = ZonePolicy.objects.filter(pk=row.pk).values_list("rules", flat=True).first() or ()
-        added = set(named_ipv6(rules, members)).difference(named_ipv6(rules_of(stored), members))
+        added = ipv6.difference(named_ipv6(rules_of(stored), members))
         undelegated_check("rules", sorted(added), row.users.values_list("gateway", flat=True))
         named -= names_in(stored, "site")
     if unknown := named and named.difference(
