@@ -20,7 +20,7 @@ from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.wire import TRY_AGAIN_CLOSE
 from nfvportal.portal.fleet import sessions
-from nfvportal.portal.fleet.batching import Batcher, FrameQueue, in_database
+from nfvportal.portal.fleet.batching import Batcher, BusyError, FrameQueue, in_database
 from nfvportal.portal.fleet.fleet import Fleet, alone
 from nfvportal.portal.fleet.ownership import rejection_record
 from nfvportal.portal.fleet.reported_interfaces import interface_reports_store
@@ -480,7 +480,11 @@ class AgentConsumer(AsyncWebsocketConsumer):
     async def _commit(
         self, batcher: Batcher[sessions.Delivery, Any], ack: str, frames: list[wire.Frame]
     ) -> None:
-        await batcher.submit(sessions.Delivery(self.device_id, self._name, frames, self._clock.offset_s))
+        try:
+            await batcher.submit(sessions.Delivery(self.device_id, self._name, frames, self._clock.offset_s))
+        except BusyError:
+            self._fleet.note_full_inbox()
+            raise
         for frame in frames:
             await self._carry_out(self._session.committed(frame["id"], ack))
 

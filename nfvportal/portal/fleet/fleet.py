@@ -94,6 +94,11 @@ class Fleet:
         """Whether agents may have left only because the process did not answer."""
         return self._judge_load() < self._starved_until_s
 
+    def note_full_inbox(self) -> None:
+        """Let the agents keep their summaries, which would otherwise pile up in this process."""
+        if len(self._consumers) >= CROWD_SIZE:
+            self._overloaded_until_s = time.monotonic() + OVERLOADED_FOR_S
+
     def _judge_load(self) -> float:
         """Return the time. A delay counts while it lasts, since one turn of a starved event loop takes very long."""
         now_s = time.monotonic()

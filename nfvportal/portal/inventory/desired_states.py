@@ -39,6 +39,8 @@ logger = logging.getLogger(__name__)
 _LOCK: Final = 0x6E6676  # "nfv": one computation per device at a time
 _PAUSE_LOCK: Final = 0x6E667670  # "nfvp": shared by all computations, exclusive while migrations run
 _BACKLOG_LOCK: Final = 0x6E667662  # "nfvb": one worker at a time works off many marks
+# Devices are computed together from the first number, and count as a backlog from the second.
+TOGETHER_FROM: Final = 5
 BATCH_FROM: Final = 20
 BATCH_SIZE: Final = 100
 # A large spec is not computed again for a time that grows with its size, so that changes add up.
@@ -104,7 +106,8 @@ def marked_reconcile(device_ids: Iterable[int] | None = None, *, budget_s: float
     sizes = dict(large.values_list("device", "size_bytes"))
     small, count = [pk for pk in marked if pk not in sizes], 0
     if len(small) < BATCH_FROM:
-        small, count = [], _each(small, only_marked=True)
+        count = _each(small, only_marked=True) if len(small) < TOGETHER_FROM else _batch(small)
+        small = []
     if not (small or sizes) or yields_to_storm("desired_states"):
         return count
     until_s = time.monotonic() + budget_s

@@ -19,7 +19,7 @@ from websockets.asyncio.client import connect
 from websockets.exceptions import WebSocketException
 
 from apps.wan.formats.batches import BatchKind
-from apps.wan.lan.agent.networks.part import LEASES_AGAIN_S
+from apps.wan.history.agent.site import HOSTS_AGAIN_S, USAGE_EVERY_S
 from apps.wan.pairs.agent.links.site_pair import SAMPLE_EVERY_S, SAMPLE_INTERVALS
 from nfvportal.agent import portal, roles, runner
 from nfvportal.agent.connection import Connection
@@ -31,8 +31,6 @@ from nfvportal.server.websocket_protocol import READ_BYTES
 from tests.scripted.gateway import ROLE, ScriptedGateway
 
 HOST_COUNT = 50
-# The real part reports every 5 s. The portal gets the same sums, and this process has less to do.
-USAGE_EVERY_S = LEASES_AGAIN_S
 DESTINATIONS = [f"198.18.{100 + number // 100}.{100 + number % 100}" for number in range(300)]
 GATEWAYS = {}
 EVENTS = Counter()
@@ -43,7 +41,7 @@ def later(delay_s, function, *arguments):
 
 
 class Gateway(ScriptedGateway):
-    least_sample_s = SAMPLE_EVERY_S
+    least_sample_s, hosts_due_s = SAMPLE_EVERY_S, 0.0
 
     def __init__(self, context):
         super().__init__(context)
@@ -77,6 +75,7 @@ class Gateway(ScriptedGateway):
         self.sample_links(at_s, self.sample_s)
 
     def measure_site(self, at_s):
+        """The real part measures far more often than it reports. The portal gets the same."""
         lan = self.asked[0].spec.virtual_subnets[0].prefix.rpartition(".")[0]
         hosts = [f"{lan}.{130 + number}" for number in range(HOST_COUNT)]
         top = (
@@ -84,6 +83,9 @@ class Gateway(ScriptedGateway):
             for addresses in (hosts, random.sample(DESTINATIONS, 50))
         )
         self.sample_usage(at_s, USAGE_EVERY_S, *top)
+        if at_s < self.hosts_due_s:
+            return
+        self.hosts_due_s = at_s + HOSTS_AGAIN_S
         leases = [[f"02:00:00:00:01:{at:02x}", host, f"desk-{at}", 40_000] for at, host in enumerate(hosts)]
         self.sample_hosts(at_s, leases)
         self.sample(

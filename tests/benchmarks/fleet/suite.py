@@ -24,6 +24,8 @@ QUICK_SIZE, DASHBOARDS = 20, 10
 STEADY_S = 300  # usage is summarised this often
 STARVED_S, WITHIN_S = 120, 300
 LATE_SUMMARIES = "inventory_queuedsummary WHERE created_at < now() - interval '30 s'"
+# A start counts as an incident, and the gateways report their hosts for the first time.
+SETTLE_S = max(AROUND_INCIDENT_S, STEADY_S)
 RELEASE = "9164936d"
 PAGES = (
     *("/", "/sites/", "/sites/1/", "/devices/", "/devices/1/", "/alarms/", "/events/", "/search/?q=b1"),
@@ -210,7 +212,7 @@ def connected(size, options, source=CHECKOUT):
     with fleet_bed(size, source) as bed:
         bed.join()
         with bed.dashboards(DASHBOARDS):
-            time.sleep(10 if options.quick else AROUND_INCIDENT_S)  # a start counts as an incident
+            time.sleep(10 if options.quick else SETTLE_S)
             bed.wait(lambda: not bed.count(LATE_SUMMARIES), "the first reports of hosts are stored")
             yield bed
 
@@ -244,7 +246,7 @@ def release_rows(options):
         alone = cores_of(beds, duration_s / 5)
         for bed in beds:
             bed.join(sample_s=LARGE_SAMPLE_S)
-        time.sleep(10 if options.quick else AROUND_INCIDENT_S)
+        time.sleep(10 if options.quick else SETTLE_S)
         together = cores_of(beds, duration_s)
     ours, theirs = (
         1e6 * (sum(a.values()) - sum(b.values())) / size for a, b in zip(together, alone, strict=True)

@@ -199,3 +199,16 @@ async def test_an_agent_that_leaves_a_starved_portal_is_not_offline_until_it_cou
     assert await in_database(sweep) == "online"
     await in_database(cache.delete, sessions.ADMITTING)
     assert await in_database(sweep) == "offline"
+
+
+async def test_a_full_inbox_counts_as_overload(server, token, tmp_path, monkeypatch):
+    for name, value in {"CROWD_SIZE": 1, "LATE_S": 600, "LOOK_EVERY_S": 600}.items():
+        monkeypatch.setattr(fleet, name, value)
+    monkeypatch.setattr("nfvportal.portal.fleet.summaries.INBOX_MAX", 0)
+    own = consumers._fleet_of(asyncio.get_running_loop())
+    async with running_agent(server, tmp_path) as agent:
+        await _status("online")
+        assert not own.is_overloaded
+        agent._spool.add("test.echo", [{"n": [1]}])
+        await eventually(lambda: own.is_overloaded)
+        assert len(agent._spool) == 1
