@@ -66,7 +66,7 @@ def test_new_branch_breaks_out_locally(branch: SitePair) -> None:
 
 def test_a_pair_without_targets_follows_the_portal_wide_setting(branch, settings, admin_client):
     def sent():
-        prepare.reconcile()  # as at a restart
+        prepare.reconcile(is_portal_down=True)  # as at a restart
         state = DesiredState.objects.get(device=branch.gateway_a, role="wan.gateway")
         return parse_gateway_spec(state.spec)[0].spec.internet.targets
 

@@ -42,7 +42,7 @@ class PartData(TypedDict):
 
 def part_health() -> list[PartData]:
     """Return the health of every part; never raises, a part that cannot be asked is down."""
-    parts = [_part("web", "Web", lambda: ("ok", "serving pages, REST and WebSockets"))]
+    parts = [_part("web", "Web", lambda: ("ok", "serving pages, REST and the live stream"))]
     parts.append(_part("postgres", "PostgreSQL", _postgres))
     parts.append(_part("valkey", "Valkey", _valkey))
     parts.append(_part("disk", "Disk", _disk))
