@@ -35,7 +35,7 @@ class Ipv6Checks:
         self._targets: Sequence[str] = ()
 
     def follow(self, ways: Mapping[str, Ipv6Way], targets: Sequence[str]) -> None:
-        """Check these uplinks. With a new prefix, one starts anew: the kernel would translate its pings as before."""
+        """Check these uplinks. A new prefix restarts a check, or the kernel would translate its pings as before."""
         before, self._checks, self._targets = self._checks, {}, targets
         for name, (mark, sources) in ways.items() if targets else ():
             if source := next(filter(_is_own, sources), ""):  # a network's interface may be missing

@@ -46,7 +46,7 @@ def _panel(own: GatewayPanels) -> SitePanel:
             each.prefixes[0] for each in status.networks if each.device == row.device and each != row
         ]
         access = name_access(row.name, row.zone, row.prefixes, rules, names, neighbours)
-        access.pop(EVERYWHERE[6], None)  # no host is told to ask from such an address
+        access.pop(EVERYWHERE[6], None)  # no host is configured to query from such an address
         others = "; ".join(f"{prefix}: {WORDS[each]}" for prefix, each in access.items() if prefix)
         if row.interface == REMOTE_INTERFACE:
             access[""] |= Access.PUBLIC
