@@ -2,13 +2,14 @@
 
 import gc
 import os
+import zlib
 from typing import Any
 
 from celery import Celery, signals
 from celery.contrib.django.task import DjangoTask
 from kombu.entity import Queue
 
-from nfvportal.plugins.priority import prefer_this_process
+from nfvportal.plugins.priority import FOR_ALARMS, prefer_this_process
 from nfvportal.plugins.queues import PREFERRED
 
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "nfvportal.settings")
@@ -19,7 +20,7 @@ from django.db import IntegrityError, InterfaceError, OperationalError, close_ol
 from nfvportal.plugins.queues import QUEUES
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.base.broker import VISIBILITY_TIMEOUT_S, VisibilityRenewal, broker_settings
-from nfvportal.portal.base.bulk_sql import is_missing_reference
+from nfvportal.portal.base.bulk_sql import is_missing_reference, try_lock
 from nfvportal.portal.base.django_apps import active_configs
 
 # Left alone, Celery closes the connection to the database before and after every task: under the telemetry of the demo
@@ -35,7 +36,12 @@ class PortalTask(DjangoTask):  # type: ignore[misc]  # Celery has no types
 
     When the database fails it, it is run again later: nobody else would send it again. What repeats by schedule expires
     meanwhile. A task that collides with the deletion of an object is run once more.
+
+    A scheduled run is skipped while the one before it lasts, unless the task ``may_overlap``. A sweep that a large
+    outage slows down would otherwise take all threads of its worker, and do the same work in each.
     """
+
+    may_overlap = False
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Run; in a worker, with a connection that is known to be good, or with none yet."""
@@ -43,7 +49,10 @@ class PortalTask(DjangoTask):  # type: ignore[misc]  # Celery has no types
             return self.run(*args, **kwargs)
         close_old_connections()
         try:
-            return self.run(*args, **kwargs)
+            if self.may_overlap or not self.request.get("is_scheduled"):
+                return self.run(*args, **kwargs)
+            with try_lock(zlib.crc32(self.name.encode())) as is_alone:
+                return self.run(*args, **kwargs) if is_alone else None
         except (OperationalError, InterfaceError) as error:
             wait_s = min(2**self.request.retries, LONGEST_WAIT_S)
             raise self.retry(exc=error, countdown=wait_s, max_retries=DATABASE_RETRIES) from error
@@ -90,7 +99,11 @@ def celery_make(**options: Any) -> Celery:
             row.task: {
                 "task": row.task,
                 "schedule": row.every_s,
-                "options": {"queue": row.queue, "expires": max(row.every_s, 2)},
+                "options": {
+                    "queue": row.queue,
+                    "expires": max(row.every_s, 2),
+                    "headers": {"is_scheduled": True},
+                },
             }
             for row in registry().schedule
         },
@@ -107,7 +120,7 @@ def _prepare_worker(sender: Any, **_: object) -> None:
     gc.freeze()
     gc.set_threshold(20_000, 5, 5)
     if sender.hostname.startswith(PREFERRED):
-        prefer_this_process()
+        prefer_this_process(FOR_ALARMS)
 
 
 signals.worker_init.connect(_prepare_worker)

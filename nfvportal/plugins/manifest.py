@@ -282,7 +282,9 @@ class Topic:
 
 @dataclass(frozen=True, slots=True)
 class Periodic:
-    """A Celery task that runs every ``every_s`` seconds. A run that has waited longer than one period is dropped.
+    """A Celery task that runs every ``every_s`` seconds.
+
+    A run is dropped if it has waited longer than one period, or if the one before it has not ended.
 
     Args:
         when: the dotted name of a condition, which lets the scheduler skip runs without work. It is called once, with

@@ -12,7 +12,7 @@ from typing import Any
 
 import uvicorn
 
-from nfvportal.plugins.priority import prefer_this_process
+from nfvportal.plugins.priority import FOR_HEARTBEATS, prefer_this_process
 from nfvportal.server.handover import Intake, socket_path
 from nfvportal.server.listeners import unix_listen
 from nfvportal.server.serving import Server, config_make, portal_import, serve
@@ -59,7 +59,7 @@ def main() -> None:
     listening = unix_listen(socket_path(run, options.number), socket.SOCK_SEQPACKET)
     server = FleetServer(config_make(application, AgentProtocol), listening)
     server.is_relieved = options.relieved
-    prefer_this_process()
+    prefer_this_process(FOR_HEARTBEATS)
     serve(server, options.gate_fd, list)
 
 

@@ -7,22 +7,16 @@ from nfvportal.portal.alarms.incidents import QUIET, incidents_sweep
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.alarms.models import Alarm, Incident
 from nfvportal.portal.alarms.services import alarms_retain, alarms_sweep
-from nfvportal.portal.base.bulk_sql import try_lock
 from nfvportal.portal.base.work import Work
-
-SWEEP_LOCK = 0x6E667661  # "nfva": slow sweeps must not pile up
 
 
 @shared_task(name="alarms.sweep")
 def sweep() -> int:
     """Open and close alarms whose time has come, then say which of them have one cause."""
-    with try_lock(SWEEP_LOCK) as is_mine:
-        if not is_mine:
-            return 0
-        try:
-            return alarms_sweep()
-        finally:  # alarms without a delay are open already, and need their incidents in any case
-            incidents_sweep()
+    try:
+        return alarms_sweep()
+    finally:  # alarms without a delay are open already, and need their incidents in any case
+        incidents_sweep()
 
 
 def sweep_work(now: Expression) -> Work:

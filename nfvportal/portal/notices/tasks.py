@@ -7,7 +7,6 @@ from django.db.models import Exists, Expression, Q
 
 from nfvportal.plugins.queues import SENDING_THREADS
 from nfvportal.portal.alarms.models import Alarm, Incident
-from nfvportal.portal.base.bulk_sql import try_lock
 from nfvportal.portal.base.work import Work
 from nfvportal.portal.notices.checks import stored_rows_check
 from nfvportal.portal.notices.decisions import LOOKED_BACK, notices_write
@@ -17,21 +16,15 @@ from nfvportal.portal.notices.services import notice_send, notices_dispatch
 
 _sending = threading.BoundedSemaphore(SENDING_THREADS)
 
-SWEEP_LOCK = 0x6E66766E  # "nfvn": slow sweeps must not pile up
-EXPORT_LOCK = 0x6E66766C  # "nfvl"
-
 
 @shared_task(name="notices.sweep")
 def sweep() -> int:
     """Decide who is told what, then have it sent."""
-    with try_lock(SWEEP_LOCK) as is_mine:
-        if not is_mine:
-            return 0
-        try:
-            notices_write()
-        finally:  # what waits already is sent in any case
-            count = notices_dispatch()
-        return count
+    try:
+        notices_write()
+    finally:  # what waits already is sent in any case
+        count = notices_dispatch()
+    return count
 
 
 @shared_task(name="notices.check")
@@ -65,9 +58,7 @@ def send(notice_id: int) -> bool:
 @shared_task(name="notices.export_logs")
 def export_logs() -> None:
     """Send new audit entries and events to the log server."""
-    with try_lock(EXPORT_LOCK) as is_mine:
-        if is_mine:
-            logs_export()
+    logs_export()
 
 
 def export_logs_work(now: Expression) -> Work:

@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from itertools import chain, takewhile
 
 import pytest
@@ -107,6 +108,33 @@ def test_a_task_that_collides_with_a_deletion_is_run_once_more(monkeypatch, retr
     monkeypatch.setattr(type(task._get_current_object()), "apply_async", lambda *_, **__: None)
     with pytest.raises(raised):
         task()
+
+
+@pytest.mark.django_db(transaction=True)
+@pytest.mark.parametrize(
+    ("is_scheduled", "may_overlap", "run_count"), [(True, False, 1), (True, True, 2), (False, False, 2)]
+)
+def test_a_scheduled_run_is_skipped_while_the_one_before_it_lasts(is_scheduled, may_overlap, run_count):
+    runs = []
+    headers = next(iter(app.conf.beat_schedule.values()))["options"]["headers"] if is_scheduled else {}
+
+    def start():
+        task.push_request(id="1", args=(), kwargs={}, called_directly=False, **headers)
+        task()
+
+    def sweep():
+        runs.append(True)
+        if len(runs) == 1:
+            with ThreadPoolExecutor(1) as other:
+                other.submit(start).result()
+                other.submit(lambda: connection.close()).result()
+
+    made = celery_make(set_as_current=False)
+    task = made.task(sweep, name="test.sweep", shared=False, may_overlap=may_overlap)
+    start()
+    assert len(runs) == run_count
+    start()
+    assert len(runs) == run_count + 1
 
 
 @pytest.mark.slow
