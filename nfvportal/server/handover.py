@@ -6,6 +6,7 @@ connection's descriptor over a Unix socket. From then on it has no part in the c
 
 import asyncio
 import logging
+import re
 import socket
 import zlib
 from collections.abc import Callable
@@ -15,6 +16,9 @@ from typing import Final
 logger = logging.getLogger(__name__)
 # More than the web process accepts as the head of a request.
 MAX_REQUEST_BYTES: Final = 128 * 1024
+# In one turn of the event loop, which may take long in a busy process.
+TAKEN_AT_ONCE: Final = 50
+_TOKEN: Final = re.compile(rb"^authorization:(.*)", re.IGNORECASE | re.MULTILINE)
 
 
 def socket_path(run: Path, number: int) -> Path:
@@ -27,13 +31,13 @@ def socket_paths(run: Path) -> list[Path]:
     return sorted(run.glob("fleet-*.sock"))
 
 
-def hand_over(run: Path, connection_fd: int, request: bytes, token: bytes) -> bool:
+def hand_over(run: Path, connection_fd: int, request: bytes) -> bool:
     """Return whether a fleet process has taken a connection. Never waits.
 
     A token goes to the same process for as long as that runs, so that it has one quota and one place in the queue.
     """
     paths = socket_paths(run)
-    first = zlib.crc32(token) % max(len(paths), 1)
+    first = zlib.crc32(b"".join(_TOKEN.findall(request))) % max(len(paths), 1)
     for path in paths[first:] + paths[:first]:
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK) as carrier:
@@ -67,14 +71,16 @@ class Intake:
 
     def _accept(self) -> None:
         try:
-            carrier, _ = self._listening.accept()
+            for _ in range(TAKEN_AT_ONCE):
+                carrier, _ = self._listening.accept()
+                self._loop.add_reader(carrier, self._receive, carrier)
+        except BlockingIOError:
+            pass
         except OSError as error:
             logger.warning("could not take an agent's connection: %s", error)
             # Without a free descriptor, the loop would call again at once.
             self._loop.remove_reader(self._listening)
             self._loop.call_later(1, self._resume)
-        else:
-            self._loop.add_reader(carrier, self._receive, carrier)
 
     def _resume(self) -> None:
         if self._listening.fileno() >= 0:
@@ -85,4 +91,18 @@ class Intake:
         with carrier:
             request, descriptors, _, _ = socket.recv_fds(carrier, MAX_REQUEST_BYTES, 1)
         for descriptor in descriptors:
-            self._take(socket.socket(fileno=descriptor), request)
+            connection = socket.socket(fileno=descriptor)
+            if _has_hung_up(connection):
+                connection.close()
+            else:
+                self._take(connection, request)
+
+
+def _has_hung_up(connection: socket.socket) -> bool:
+    """Whether the agent has given up waiting. Greeting those would delay the next until they had given up too."""
+    try:
+        return not connection.recv(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
+    except BlockingIOError:
+        return False
+    except OSError:
+        return True

@@ -11,7 +11,7 @@ from importlib import import_module
 
 import uvicorn
 
-from nfvportal.server.websocket_protocol import SharedFrameProtocol
+from nfvportal.server.websocket_protocol import HttpProtocol, SharedFrameProtocol
 
 # Larger than the agent protocol's largest frame, so that an oversized one is refused with a reason, not a reset.
 WEBSOCKET_MAX_BYTES = 1 << 20
@@ -69,6 +69,7 @@ def config_make(application: object, websockets: type[SharedFrameProtocol]) -> u
         ws_max_size=WEBSOCKET_MAX_BYTES,
         # Every frame would be compressed anew for every browser: it costs more than it saves on a fast network.
         ws_per_message_deflate=False,
+        http=HttpProtocol,
         ws=websockets,
         ws_ping_interval=20,
         ws_ping_timeout=20,
@@ -85,7 +86,7 @@ def _prepare_process() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
     sys.setswitchinterval(0.002)  # the event loop waits this long after each system call while a page renders
     gc.freeze()
-    gc.set_threshold(20_000, 5, 5)
+    gc.set_threshold(100_000, 10, 10)
 
 
 def portal_import() -> object:

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from django.conf import settings
 from uvicorn import Config
+from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.protocols.utils import ClientDisconnected
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 from uvicorn.server import ServerState
@@ -21,6 +22,8 @@ from nfvportal.server.handover import hand_over
 
 FINAL_TEXT = 0x81
 AGENT_PATH: Final = "/ws/agent/"
+AGENT_REQUEST: Final = re.compile(rb"GET /ws/agent/ HTTP/1\.1\r\n(?:[ -~]{1,1000}\r\n){1,40}\r\n")
+HEADER_NAME: Final = re.compile(rb"\r\n[^:\r]+")
 # A heartbeat as agents write it. Any other spelling takes the long way, with the same result.
 PING: Final = re.compile(rb'\{"type":"ping","at_s":([1-9][0-9]{0,11}\.[0-9]{1,9})\}')
 # asyncio allocates its default of 256 kB for every read, which the C library maps and unmaps.
@@ -52,6 +55,28 @@ class SharedFrameProtocol(WebSocketsSansIOProtocol):
             self.transport.write(text_frame(text))
 
 
+def _hand_over(transport: asyncio.Transport, request: bytes) -> bool:
+    return hand_over(settings.PATHS.run, transport.get_extra_info("socket").fileno(), request)
+
+
+class HttpProtocol(H11Protocol):
+    """Hands an agent's request over without parsing it, so that a crowd of agents leaves time for pages.
+
+    A request that comes in pieces, or on a connection that a proxy has used before, goes on to ``WebProtocol``.
+    """
+
+    _is_new = True
+
+    def data_received(self, data: bytes) -> None:
+        """Take what the client has sent."""
+        is_new, self._is_new = self._is_new, False
+        is_agent = is_new and AGENT_REQUEST.fullmatch(data) and b"\r\nUpgrade: websocket\r\n" in data
+        if is_agent and _hand_over(self.transport, data):
+            self.transport.close()  # only this process's descriptor
+        else:
+            super().data_received(data)
+
+
 class WebProtocol(SharedFrameProtocol):
     """Serves browsers, and hands agents over to a fleet process."""
 
@@ -60,9 +85,7 @@ class WebProtocol(SharedFrameProtocol):
         if event.path.partition("?")[0] != AGENT_PATH:
             super().handle_connect(event)
             return
-        descriptor = self.transport.get_extra_info("socket").fileno()
-        token = ascii(event.headers.get_all("Authorization")).encode()
-        if not hand_over(settings.PATHS.run, descriptor, event.serialize(), token):
+        if not _hand_over(self.transport, event.serialize()):
             refusal = self.conn.reject(HTTPStatus.SERVICE_UNAVAILABLE, "No fleet process is running.\n")
             self.transport.write(refusal.serialize())
         self.transport.close()  # only this process's descriptor
@@ -84,7 +107,8 @@ class AgentProtocol(SharedFrameProtocol):
         """Begin with the request."""
         transport.max_size = READ_BYTES  # type: ignore[attr-defined]  # of asyncio's socket transports
         super().connection_made(transport)
-        self.data_received(self._request)
+        # uvicorn leaves it to its HTTP parser to write the names of headers in lower case, as ASGI wants them.
+        self.data_received(HEADER_NAME.sub(lambda name: name[0].lower(), self._request))
 
     def schedule_ping(self) -> None:
         """Send no pings: agents have heartbeats, and their uplinks may be metered."""

@@ -3,12 +3,15 @@
 import asyncio
 import socket
 from collections import defaultdict
+from urllib.parse import urlsplit
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from websockets.asyncio.client import connect
+from websockets.client import ClientProtocol
 from websockets.exceptions import InvalidStatus
+from websockets.uri import parse_uri
 
 from nfvportal.common import wire
 from nfvportal.server.handover import Intake, hand_over, socket_path
@@ -16,7 +19,7 @@ from nfvportal.server.listeners import unix_listen
 from nfvportal.server.websocket_protocol import PING
 from tests.support.web import eventually, web_serve
 
-TOKENS = [b"token %d" % number for number in range(30)]
+TOKENS = [b"Authorization: Bearer %d\r\n" % number for number in range(30)]
 
 
 async def test_a_token_stays_with_one_process_until_that_stops(tmp_path):
@@ -34,7 +37,7 @@ async def test_a_token_stays_with_one_process_until_that_stops(tmp_path):
         agent, accepted = socket.socketpair()
         with agent:
             with accepted:
-                if not hand_over(tmp_path, accepted.fileno(), token, token):
+                if not hand_over(tmp_path, accepted.fileno(), token):
                     return None
             return int(await asyncio.to_thread(agent.recv, 1))
 
@@ -51,6 +54,36 @@ async def test_a_token_stays_with_one_process_until_that_stops(tmp_path):
     for each in intakes.values():
         each.close()
     assert await served_by(TOKENS[0]) is None
+
+
+async def test_an_agent_that_gave_up_while_it_waited_is_not_greeted(tmp_path):
+    listening, taken = unix_listen(socket_path(tmp_path, 1), socket.SOCK_SEQPACKET), []
+    for request in (b"gone", b"waiting"):
+        agent, accepted = socket.socketpair()
+        with accepted:
+            assert hand_over(tmp_path, accepted.fileno(), request)
+        if request == b"gone":
+            agent.close()
+    intake = Intake(listening, lambda connection, request: (connection.close(), taken.append(request)))
+    await eventually(lambda: b"waiting" in taken)
+    intake.close()
+    agent.close()
+    assert taken == [b"waiting"]
+
+
+@pytest.mark.django_db(transaction=True)
+@pytest.mark.parametrize("first_bytes", [20, None])
+async def test_a_request_reaches_the_fleet_whole_or_in_pieces(tmp_path, first_bytes):
+    client = ClientProtocol(parse_uri("ws://localhost/ws/agent/"))
+    request = client.connect().serialize()
+    async with web_serve(tmp_path) as server:
+        reader, writer = await asyncio.open_connection("127.0.0.1", urlsplit(server.url).port)
+        writer.write(request[:first_bytes])
+        await asyncio.sleep(0.05)
+        writer.write(request[first_bytes or len(request) :])
+        answer = await reader.readuntil(b"bad_token")
+        writer.close()
+    assert answer.startswith(b"HTTP/1.1 101")
 
 
 async def test_without_a_fleet_process_an_agent_is_told_so(tmp_path):
