@@ -34,7 +34,7 @@ def main() -> None:
         gc.freeze()
         gc.enable()
         sys.exit(run(sys.argv[2:]))
-    _run_django(name, wants_help=wants_help)
+    _run_django(name, commands[name].package if name in commands else "", wants_help=wants_help)
 
 
 def _plugin_command(name: str) -> str:
@@ -67,18 +67,18 @@ def _numpy_problem() -> str:
     )
 
 
-def _run_django(name: str, *, wants_help: bool) -> None:
+def _run_django(name: str, package: str, *, wants_help: bool) -> None:
     import django
     from django.core.exceptions import ImproperlyConfigured
-    from django.core.management import execute_from_command_line, get_commands
+    from django.core.management import execute_from_command_line, get_commands, load_command_class
 
     from nfvportal.environment.commands import help_text
     from nfvportal.plugins.registry import registry
 
     try:
-        if name == "up":  # needs only the settings; the processes that it starts load the rest
+        if package:
             gc.enable()
-            resolve_name("nfvportal.server.management.commands.up:Command")().run_from_argv(sys.argv)
+            load_command_class(package, name).run_from_argv(sys.argv)
             return
         django.setup()
     except ImproperlyConfigured as error:

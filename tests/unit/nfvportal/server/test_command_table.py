@@ -27,3 +27,12 @@ def test_a_command_without_a_database_loads_neither_django_nor_other_apps(tmp_pa
     command = [sys.executable, "-c", LOADED, *arguments.replace("FILE", str(path)).split()]
     done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=True)
     assert done.stdout.splitlines()[-1] == "[]"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("arguments", ["apps", "lab --help", "paper", "serve --help", "up --help"])
+def test_a_command_that_needs_only_the_settings_loads_no_models(arguments):
+    script = LOADED.replace('each == "django" or each.endswith("wan.manifest")', '"inventory.models" in each')
+    command = [sys.executable, "-c", script, *arguments.split()]
+    done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, check=True)
+    assert done.stdout.splitlines()[-1] == "[]"
