@@ -1,14 +1,16 @@
 """Stores the hosts of sites, the busiest of each minute, and the firewall's hits and log. Deletes them when due."""
 
+import json
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, timedelta
-from ipaddress import ip_address
+from operator import attrgetter
+from socket import AF_INET6, inet_ntop, inet_pton
 from typing import Any, Final, NamedTuple
 
 from django.conf import settings
-from django.db import transaction
+from django.db import connection, transaction
 from django.utils import timezone
 
 from apps.wan.formats.batches import BatchKind
@@ -35,8 +37,12 @@ def _is_address(value: object) -> bool:
     if is_plain_ipv4(value):
         return True
     try:
-        return isinstance(value, str) and "%" not in value and str(ip_address(value)) == value
-    except ValueError:
+        return (
+            isinstance(value, str)
+            and "." not in value
+            and inet_ntop(AF_INET6, inet_pton(AF_INET6, value)) == value
+        )
+    except (OSError, ValueError):
         return False
 
 
@@ -94,6 +100,27 @@ class Sighting(NamedTuple):
     address: str
     at: datetime
     name: str = ""
+
+
+class _Host(NamedTuple):
+    """A row of ``LanHost``. A large fleet reports millions an hour, and model instances are slow to make."""
+
+    gateway_id: int
+    key: str
+    mac: str
+    name: str
+    addresses: list[str]
+    seen_at: datetime
+
+
+_UPSERT: Final = """
+    INSERT INTO wan_lanhost (gateway_id, key, mac, name, addresses, seen_at)
+    SELECT (host ->> 0)::bigint, host ->> 1, host ->> 2, host ->> 3,
+           ARRAY(SELECT jsonb_array_elements_text(host -> 4)), to_timestamp((host -> 5)::float8)
+    FROM jsonb_array_elements(%s) AS host
+    ON CONFLICT (gateway_id, key) DO UPDATE
+    SET name = excluded.name, addresses = excluded.addresses, seen_at = excluded.seen_at
+"""
 
 
 def counting_gateways(gateway_ids: Collection[int]) -> set[int]:
@@ -161,40 +188,44 @@ def hosts_store(sightings: Collection[Sighting]) -> None:
     if not sightings:
         return
     gateway_ids = {each.gateway_id for each in sightings}
-    hosts = defaultdict[int, dict[str, LanHost]](dict)
-    for host in LanHost.objects.filter(gateway__in=gateway_ids):
-        hosts[host.gateway_id][host.key] = host
+    stored = defaultdict[int, dict[str, _Host]](dict)
+    for values in LanHost.objects.filter(gateway__in=gateway_ids).values_list(*_Host._fields):
+        host = _Host(*values)
+        stored[host.gateway_id][host.key] = host
     names, changed = _configured_names(gateway_ids), {}
-    for each in sorted(sightings, key=lambda each: each.at):
-        own = hosts[each.gateway_id]
+    for each in sorted(sightings, key=attrgetter("at")):
+        own = stored[each.gateway_id]
         key = each.mac or next(
             (host.key for host in own.values() if each.address in host.addresses), each.address
         )
-        if key not in own:
-            own[key] = LanHost(gateway_id=each.gateway_id, key=key, mac=each.mac, seen_at=each.at)
-        host = own[key]
-        before = host.name, host.addresses, host.seen_at
-        if each.at >= host.seen_at or each.address not in host.addresses:
-            ordered = (
-                [each.address, *host.addresses]
-                if each.at >= host.seen_at
-                else [*host.addresses, each.address]
-            )
-            host.addresses = _kept(ordered)
-        known = names.get((each.gateway_id, each.mac)) or each.name or host.name
-        host.name, host.seen_at = (
-            known or names.get((each.gateway_id, each.address), ""),
-            max(host.seen_at, each.at),
-        )
-        if (host.name, sorted(host.addresses), host.seen_at) != (before[0], sorted(before[1]), before[2]):
-            changed[each.gateway_id, key] = host
-    rows_update([host for host in changed.values() if host.pk], ["name", "addresses", "seen_at"])
-    LanHost.objects.bulk_create([host for host in changed.values() if host.pk is None])
+        before = own.get(key) or _Host(each.gateway_id, key, each.mac, "", [], each.at)
+        name = names.get((each.gateway_id, each.mac)) or each.name or before.name
+        own[key] = host = _seen(before, each, name or names.get((each.gateway_id, each.address), ""))
+        if (host.name, host.seen_at, set(host.addresses)) != (
+            before.name,
+            before.seen_at,
+            set(before.addresses),
+        ):
+            changed[each.gateway_id, key] = None
+    if rows := [stored[gateway_id][key] for gateway_id, key in changed]:
+        with connection.cursor() as cursor:
+            cursor.execute(_UPSERT, [json.dumps([(*row[:-1], row.seen_at.timestamp()) for row in rows])])
+
+
+def _seen(host: _Host, sighting: Sighting, name: str) -> _Host:
+    """Return a host after a sighting. A late one adds its address at the end."""
+    if sighting.at >= host.seen_at:
+        addresses = _kept([sighting.address, *host.addresses])
+    else:
+        addresses = _kept([*host.addresses, sighting.address])
+    return _Host(host.gateway_id, host.key, host.mac, name, addresses, max(host.seen_at, sighting.at))
 
 
 def _kept(addresses: Iterable[str]) -> list[str]:
     """Changing IPv6 addresses must not push the last IPv4 address out."""
     ordered = list(dict.fromkeys(addresses))
+    if len(ordered) < MAX_ADDRESSES:
+        return ordered
     first = next((each for each in ordered if ":" not in each), None)
     return [each for at, each in enumerate(ordered) if at < MAX_ADDRESSES - 1 or each == first]
 

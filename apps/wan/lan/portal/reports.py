@@ -160,10 +160,11 @@ def _leased_hosts(reports: Sequence[LanReport]) -> Iterator[Sighting]:
     for each in LanNetwork.objects.filter(gateway__in=[report.pk for report in reports]):
         networks[each.gateway_id][each.prefixes[0]] = each.lease_minutes
     for report in reports:
+        own = networks[report.pk]
+        is_alike = set(own.values()) <= {USUAL_LEASE_MINUTES}
         for lease in report.leases:
-            minutes = networks[report.pk].get(
-                containing(lease["address"], networks[report.pk]), USUAL_LEASE_MINUTES
-            )
+            network = "" if is_alike else containing(lease["address"], own)
+            minutes = own.get(network, USUAL_LEASE_MINUTES)
             at = moment_of(max(0, lease["expires_at_s"] // 60 - minutes) * 60)
             yield Sighting(report.pk, lease["mac"], lease["address"], at, lease["name"])
 
