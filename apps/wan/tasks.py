@@ -39,7 +39,8 @@ from nfvportal.portal.events.bulk_reactions import is_storm
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.jobs.turns import next_turn
 
-PAIRS_PER_RUN = 200
+# Events report what changes, so the check of all pairs is only a safety net, and takes its time.
+PAIRS_PER_RUN, TROUBLED_PER_RUN = 25, 200
 
 
 @shared_task(name="wan.record_failover")
@@ -103,12 +104,10 @@ def delete_released_work(_now: Expression) -> Work:
 @shared_task(name="wan.reconcile")
 def reconcile() -> None:
     """Make up for whatever was missed, and do what is due."""
-    # Pairs with a link that is not up have turns of their own, so that their alarms do not wait for all others.
     everything = SitePair.objects.order_by().values_list("pk", flat=True)
-    troubled = LinkState.objects.exclude(state="up").values_list("wan_link__pair", flat=True).distinct()
     due = {
         *next_turn("wan.reconcile", everything, PAIRS_PER_RUN),
-        *next_turn("wan.troubled", troubled, PAIRS_PER_RUN),
+        *next_turn("wan.troubled", reactions.troubled_pairs(), TROUBLED_PER_RUN),
     }
     if not is_storm():  # the waiting events would make it outdated
         reactions.pairs_compare(due, {}, reason="periodic reconciliation", checks_settings=True)

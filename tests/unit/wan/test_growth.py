@@ -16,6 +16,7 @@ from django.utils import timezone
 from apps.wan import tasks
 from apps.wan.formats.gateway_spec import MAX_PAIRS, parse_gateway_spec
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
+from apps.wan.gateway.portal.reactions import troubled_pairs
 from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.pairs.portal import branch_import, checks
 from apps.wan.pairs.portal import services as pairs
@@ -31,6 +32,7 @@ from apps.wan.standby.portal.models import Standby
 from nfvportal.agent.outbox import Outbox
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.alarms.services import alarm_report
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory import bulk, desired_states
@@ -238,6 +240,16 @@ def test_the_periodic_task_takes_turns_and_reaches_every_pair(hubs, monkeypatch)
     for count in (2, 4, 6):
         tasks.reconcile()
         assert MapEpoch.objects.count() == count
+
+
+@pytest.mark.slow
+def test_a_pair_that_loses_packets_or_has_an_alarm_does_not_wait_for_its_turn(hubs):
+    add(range(1, 4))
+    lossy, alarmed, healthy = SitePair.objects.order_by("pk")
+    for pair, loss_ratio in ((lossy, 0.05), (healthy, 0.001)):
+        LinkLatest.objects.create(wan_link=pair.links.first(), at=timezone.now(), loss_ratio=loss_ratio)
+    alarm_report(kind="wan.poor_quality", key=f"site_pair:{alarmed.pk}/1", subject="b2", words="Lossy.")
+    assert troubled_pairs() == {lossy.pk, alarmed.pk}
 
 
 @pytest.mark.slow

@@ -17,7 +17,8 @@ from apps.wan.pairs.engine.pair_verdict import WORKING
 from apps.wan.pairs.portal import alarms, drills, failovers, maps, peer_losses, tunnels
 from apps.wan.pairs.portal.announcements import announce_agents, announce_pairs
 from apps.wan.pairs.portal.lost_headquarters import lost_headquarters, lost_origin
-from apps.wan.pairs.portal.models import LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.models import LinkLatest, LinkState, SitePair, WanLink
+from apps.wan.pairs.portal.quality import POOR_LOSS_RATIO
 from apps.wan.routing.portal import bgp_sessions
 from apps.wan.shared.portal.ownership import gateway_ids
 from apps.wan.standby.portal import services as standbys
@@ -107,6 +108,19 @@ def pairs_compare(
         )
         maps.maps_compare(pairs, reasons, reason=reason)
         alarms.alarms_compare(pairs, read_at=read_at, checks_settings=checks_settings)
+
+
+def troubled_pairs() -> set[int]:
+    """Return the site pairs whose alarms may begin or end without an event: a link is down or lossy, or one lasts."""
+    failed = LinkState.objects.exclude(state="up").values_list("wan_link__pair", flat=True)
+    lossy = LinkLatest.objects.filter(loss_ratio__gte=POOR_LOSS_RATIO).values_list(
+        "wan_link__pair", flat=True
+    )
+    alarms = Alarm.objects.filter(kind__startswith="wan.", key__startswith="site_pair:", lasts=True)
+    alarmed = (
+        key.partition("/")[0].removeprefix("site_pair:") for key in alarms.values_list("key", flat=True)
+    )
+    return {*failed, *lossy, *map(int, alarmed)}
 
 
 def unreachable_pairs_compare() -> None:
