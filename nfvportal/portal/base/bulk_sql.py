@@ -7,12 +7,17 @@ from contextlib import contextmanager
 from typing import Any, Final, TypeVar
 
 from django.db import OperationalError, connection, models, transaction
-from django.db.models.expressions import Expression
+from django.db.models.expressions import Expression, RawSQL
 from psycopg2.errorcodes import DEADLOCK_DETECTED, FOREIGN_KEY_VIOLATION, LOCK_NOT_AVAILABLE
 
 Row = TypeVar("Row", bound=models.Model)
 # Half of PostgreSQL's default deadlock timeout.
 _GIVE_WAY_AFTER_MS: Final = 500
+
+
+def among(ids: Iterable[int]) -> RawSQL:
+    """Return IDs for a lookup ``__in``, as one array. Django and PostgreSQL are slow with thousands of parameters."""
+    return RawSQL("SELECT unnest(%s::bigint[])", ["{" + ",".join(map(str, ids)) + "}"])
 
 
 def grouped(rows: Iterable[Row], attribute: str) -> defaultdict[int, list[Row]]:

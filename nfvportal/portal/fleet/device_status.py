@@ -47,6 +47,7 @@ CONDITIONS: dict[str, Condition] = {
     "online": Condition("online", False, ""),
     "no role": Condition("idle", False, ""),
 }
+RANKS: Final = {name: rank for rank, name in enumerate(CONDITIONS)}
 ANSWERS: dict[AnswerWord, str] = {
     AnswerWord.REFUSED: "failed",
     AnswerWord.INCOMPLETE: "incomplete",
@@ -72,15 +73,13 @@ def device_lines(devices: Iterable[Any]) -> list[DeviceLine]:
     answers: dict[str, list[Answer]] = {}
     for answer in answers_of(device.pk for device in rows):
         answers.setdefault(answer.device, []).append(answer)
-    order = list(CONDITIONS)
     lines = [_line(device, answers.get(device.name, []), now) for device in rows]
-    return sorted(lines, key=lambda line: (order.index(line.name), line.device.name))
+    return sorted(lines, key=lambda line: (RANKS[line.name], line.device.name))
 
 
 def _line(device: Device, answers: Sequence[Answer], now: datetime) -> DeviceLine:
-    order = list(CONDITIONS)
     found = [(_condition(answer, now), answer) for answer in answers if not answer.is_applied]
-    name, answer = min(found, key=lambda one: order.index(one[0]), default=("online", None))
+    name, answer = min(found, key=lambda one: RANKS[one[0]], default=("online", None))
     if not device.roles and not found:
         name = "no role"
     elif device.status == DeviceStatus.OFFLINE:

@@ -16,7 +16,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role, role_required, within_sites
 from nfvportal.portal.fleet.agent_archive import agent_archive, agent_sha256
 from nfvportal.portal.fleet.agent_signatures import current_signature, signing_keys
-from nfvportal.portal.fleet.device_status import CONDITIONS, device_lines, role_lines, wires_of
+from nfvportal.portal.fleet.device_status import CONDITIONS, RANKS, device_lines, role_lines, wires_of
 from nfvportal.portal.fleet.forms import DeviceForm
 from nfvportal.portal.fleet.update_job import outdated_agents
 from nfvportal.portal.inventory.desired import SPECS
@@ -40,7 +40,7 @@ from nfvportal.portal.web.rest.table_export import table_response
 LISTED: Final = ("pk", "name", "status", "kind", "roles", "site__name", "site__title")
 COLUMNS: Final = (
     Column("Device", "name", attrgetter("device.name")),
-    Column("State", "state", lambda line: list(CONDITIONS).index(line.name)),
+    Column("State", "state", lambda line: RANKS[line.name]),
     Column("Site", "site", lambda line: line.device.site__title or line.device.site__name),
     Column("Kind", "kind", attrgetter("device.kind")),
     Column("Roles"),

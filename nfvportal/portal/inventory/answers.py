@@ -7,6 +7,7 @@ from enum import StrEnum
 from typing import Final, NamedTuple
 
 from nfvportal.common import wire
+from nfvportal.portal.base.bulk_sql import among
 from nfvportal.portal.inventory.held import HELD
 from nfvportal.portal.inventory.models import DesiredState, DeviceMark, DeviceStatus
 
@@ -118,7 +119,7 @@ def answers_of(device_ids: Iterable[int], roles: Iterable[str] = ()) -> list[Ans
     Args:
         roles: only these; all when empty.
     """
-    wanted = list(device_ids)
+    wanted = among(device_ids)
     states = DesiredState.objects.filter(device__in=wanted).order_by("device__name", "role")
     if roles := list(roles):
         states = states.filter(role__in=roles)

@@ -8,7 +8,7 @@ from typing import Final, Generic, TypeVar
 T = TypeVar("T")
 # A result is reused for this many times the CPU time that it took.
 REUSE_FACTOR: Final = 25
-MAX_AGE_S: Final = 10.0
+MAX_AGE_S: Final = 20.0
 
 
 class SharedResult(Generic[T]):

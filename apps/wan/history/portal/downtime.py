@@ -20,6 +20,7 @@ from apps.wan.pairs.portal.selectors import former_links_of, links_of_user
 from apps.wan.uplinks.portal.models import UplinkOutage
 from apps.wan.uplinks.portal.selectors import uplink_list
 from nfvportal.portal.accounts.access import AnyUser, within_sites
+from nfvportal.portal.base.bulk_sql import among
 
 LOSS_COLUMNS = ("is_branch", "began_at", "ended_at", "is_excused", "has_forwarded", "forwarded_until")
 # Probes and health checks place the same failure this far apart.
@@ -117,6 +118,8 @@ class Downtime:
     def of_link(self, link: LinkPast) -> list[Span]:
         """Return a link's failures. The time in which a gateway was off, or the headquarters had failed, is none."""
         outages = self.of_pair(link)
+        if not (outages or link.failovers):
+            return []
         own, other = (
             [each[:2] for each in outages if (each.cause in OF_LINKS) == side] for side in (True, False)
         )
@@ -128,6 +131,8 @@ class Downtime:
     def of_site(self, site_id: int) -> list[Outage]:
         """Return when none of its headquarters could reach a branch or, without any, when no uplink worked."""
         own = self.by_site.get(site_id, ())
+        if not any(self.of_pair(link) if link.pair else link.failovers for link in own):
+            return []
         links, uplinks = ([link for link in own if bool(link.pair) == has_pair] for has_pair in (True, False))
         lines = {
             link.name: (
@@ -237,7 +242,7 @@ def _losses(
     """Return them by site and site pair. Reports beyond the range count too, because they decide the cause."""
     margin = timedelta(days=1)
     rows = PeerLoss.objects.filter(
-        Q(ended_at=None) | Q(ended_at__gt=since - margin), site__in=list(sites), began_at__lt=until + margin
+        Q(ended_at=None) | Q(ended_at__gt=since - margin), site__in=among(sites), began_at__lt=until + margin
     )
     losses = defaultdict[tuple[int, str], list[Loss]](list)
     for site_id, pair, *values in rows.values_list(

@@ -11,6 +11,7 @@ from apps.wan.history.portal.downtime import Downtime, LinkPast
 from apps.wan.history.portal.series import sql_rows
 from apps.wan.pairs.portal.models import ClassMonth
 from nfvportal.portal.accounts.access import AnyUser
+from nfvportal.portal.base.bulk_sql import among
 from nfvportal.portal.notices.models import Silence, is_among
 
 _MEASURED: Final = """
@@ -31,6 +32,7 @@ _SITES_HEARD: Final = """
 # Failures count at once, and measurements within this time. Until the first one, there is no ratio to state.
 MEASURED_WITHIN_S: Final = 300
 _METRICS: Final = ("rtt_ms_avg", "rtt_ms_max", "loss_ratio", "rx_bytes", "tx_bytes", "busiest_bps")
+_FLAWLESS: Final = {"down_s": 0, "maintenance_s": 0, "longest_s": 0.0, "failure_count": 0}
 
 
 class Report(NamedTuple):
@@ -50,7 +52,7 @@ def month_report(user: AnyUser, since: datetime, until: datetime) -> Report:
     downtime = Downtime(user, since, until)
     measured = {row["wan_link_id"]: row for row in sql_rows(_MEASURED, [list(downtime.links), since, until])}
     volumes = defaultdict[int, list[ClassVolume]](list)
-    months = ClassMonth.objects.filter(month=since, link_number__in=downtime.links).order_by("name")
+    months = ClassMonth.objects.filter(month=since, link_number__in=among(downtime.links)).order_by("name")
     for number, name, rx_bytes, tx_bytes in months.values_list("link_number", "name", "rx_bytes", "tx_bytes"):
         volumes[number].append({"name": name, "rx_bytes": rx_bytes, "tx_bytes": tx_bytes})
     windows, heard_s = Silence.objects.during(since, until), _sites_heard_s(downtime, measured, since, until)
@@ -91,7 +93,9 @@ def _planned(windows: Sequence[Silence], site_id: int, alarm: str) -> list[Span]
 
 def _figures(failures: Iterable[Span], planned: Sequence[Span], heard_s: float, window: Span) -> Any:
     """Return the fields that sites and links have in common. Downtime during maintenance is left out of both sides."""
-    failures = list(failures)
+    if not (failures := list(failures)):
+        known_s = min(heard_s, window[1] - window[0])
+        return {**_FLAWLESS, "availability": 1.0 if known_s else None, "known_s": known_s, "failures": []}
     maintenance_s = length_s(overlap(failures, planned))
     found = availability(
         without(failures, planned), min(heard_s, window[1] - window[0] - length_s(failures)), window

@@ -21,6 +21,7 @@ from apps.wan.pairs.portal.models import LinkState, MapEpoch, SitePair, WanLink
 from apps.wan.pairs.portal.selectors import FRESH, busier_bps, pairs_of
 from apps.wan.standby.portal.models import Standby
 from apps.wan.uplinks.portal.selectors import statuses_by_gateway, untunnelled_uplinks
+from nfvportal.portal.base.bulk_sql import among
 from nfvportal.portal.inventory.models import Device
 
 # Name -> description; each name begins with ``nfvportal_``.
@@ -87,10 +88,12 @@ def pair_summaries(pairs: QuerySet[SitePair]) -> WanSnapshot:
     rows = list(pairs.values_list(*fields, Subquery(newest.values("mapping")[:1])))
     links = _links_by_pair(pairs)
     gateway_ids = {pk for row in rows for pk in row[2:4]}
-    standbys = list(Standby.objects.select_related("gateway", "device").filter(gateway__in=gateway_ids))
+    standbys = list(
+        Standby.objects.select_related("gateway", "device").filter(gateway__in=among(gateway_ids))
+    )
     active = {standby.gateway_id: standby.at_work.name for standby in standbys}
     devices = Device.objects.filter(
-        pk__in={*gateway_ids, *(each.device_id for each in standbys if each.device_id)}
+        pk__in=among({*gateway_ids, *(each.device_id for each in standbys if each.device_id)})
     )
     ends: dict[int, PairEnd] = {}
     agents: list[AgentData] = []
