@@ -98,6 +98,7 @@ class Connection:
         if answer["type"] != "welcome":
             raise InvalidInputError("type", "must be welcome or refused as the first frame")
         self._heard_at = time.monotonic()
+        self._is_portal_overloaded = answer.get("is_overloaded", False)
         self._telemetry.has_summaries = answer.get(wire.SUMMARIES, False)
         self._telemetry.spool.reconnected()
         self._outbox.reconnected()

@@ -119,7 +119,7 @@ FRAMES: Final[Mapping[str, Mapping[str, Check]]] = {
         "at_s": _number,
     },
     # ``spread_s``: over this time the agents spread their next connections, should they all lose this one.
-    "welcome": {"heartbeat_s": _number, SUMMARIES: flag_of, "spread_s": _number},
+    "welcome": {"heartbeat_s": _number, SUMMARIES: flag_of, "spread_s": _number, "is_overloaded": flag_of},
     # Before the welcome: the portal knows all that the agent has reported, and never took it for offline.
     "resumed": {},
     "refused": {"code": _text(32), "reason": _text(2000)},
@@ -164,7 +164,7 @@ FROM_PORTAL: Final = frozenset(
 # ``held``: roles whose desired state the agent kept from before; ``at_s``: its clock. Since protocol 2.
 OPTIONAL: Final[Mapping[str, frozenset[str]]] = {
     "hello": frozenset({"held", "at_s"}),
-    "welcome": frozenset({SUMMARIES, "spread_s"}),
+    "welcome": frozenset({SUMMARIES, "spread_s", "is_overloaded"}),
     "pong": frozenset({"heartbeat_s", "is_overloaded"}),
 }
 

@@ -74,12 +74,14 @@ def seed() -> None:
 
 def reconcile(*, is_portal_down: bool) -> None:
     """Compute every device's desired state with this version. A large portal that is down leaves it to its workers."""
-    from nfvportal.portal.fleet.tasks import reconcile_after
+    from django.core.cache import cache
+
+    from nfvportal.portal.fleet.tasks import OUTDATED
     from nfvportal.portal.inventory.desired_states import devices_reconcile
     from nfvportal.portal.inventory.models import Device
 
-    if is_portal_down and Device.objects.count() > COMPUTED_BEFORE_START:
-        reconcile_after.apply_async([0], queue="control")
+    if is_portal_down and (count := Device.objects.count()) > COMPUTED_BEFORE_START:
+        cache.set(OUTDATED, count, timeout=None)
     else:
         devices_reconcile()
 

@@ -101,6 +101,12 @@ def _fleet_of(loop: asyncio.AbstractEventLoop) -> Fleet:
     return Fleet(GREETED_AT_ONCE)
 
 
+@lru_cache(maxsize=1)
+def _ping_text(at_s: int) -> str:
+    """One for all who queue, who may be thousands."""
+    return wire.encode({"type": "ping", "at_s": at_s})
+
+
 class AgentConsumer(AsyncWebsocketConsumer):
     """One agent's websocket. Messages are handled one after the other: a flood waits in the agent's socket."""
 
@@ -216,8 +222,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
     async def _keep_waiting(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                await asyncio.sleep(AT_DOOR_S)
-                await self._send_frame({"type": "ping", "at_s": time.time()})
+                await asyncio.sleep(2 * AT_DOOR_S)  # an agent waits 15 s for each frame
+                await self.send(text_data=_ping_text(int(time.time())))
 
     async def _greet_alone(self, device_id: int) -> None:
         """End the device's connection that has not said hello yet: one token must not take all places at the door."""
@@ -338,7 +344,8 @@ class AgentConsumer(AsyncWebsocketConsumer):
 
     def reassure(self) -> None:
         """Ping an agent whose own pings wait behind a message that takes long, so that it does not give up."""
-        if self._is_answering and AT_DOOR_S < time.monotonic() - self._received_s < CROWD_GRACE_S:
+        is_waiting = self._is_answering and self.is_welcomed
+        if is_waiting and AT_DOOR_S < time.monotonic() - self._received_s < CROWD_GRACE_S:
             self._fleet.spawn(self._send_frame({"type": "ping", "at_s": time.time()}))
 
     def due_work(

@@ -11,7 +11,7 @@ from nfvportal.agent.packages import ADVICE, SUBCOMMAND
 from nfvportal.common import wire
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import MAX_MESSAGE_LENGTH, AlarmReport, alarms_update
-from nfvportal.portal.fleet.sessions import ADMITTING
+from nfvportal.portal.fleet.sessions import ADMITTING, SWEPT_AT_ONCE
 from nfvportal.portal.inventory.held import held_devices
 from nfvportal.portal.inventory.models import DesiredState, Device, DeviceStatus
 
@@ -80,11 +80,10 @@ def _running_s() -> float:
 
 def _reconcile(kind: str, causes: dict[str, tuple[Device, str]], *, may_open: bool) -> None:
     lasting = dict(Alarm.objects.filter(kind=kind, lasts=True).values_list("key", "words"))
-    alarms_update(
-        reported=[
-            AlarmReport(kind, key, device.name, words, device_id=device.pk, site_id=device.site_id)
-            for key, (device, words) in causes.items()
-            if may_open and lasting.get(key) != words[:MAX_MESSAGE_LENGTH]
-        ],
-        cleared=[(kind, key) for key in lasting.keys() - causes.keys()],
-    )
+    news = [
+        AlarmReport(kind, key, device.name, words, device_id=device.pk, site_id=device.site_id)
+        for key, (device, words) in causes.items()
+        if may_open and lasting.get(key) != words[:MAX_MESSAGE_LENGTH]
+    ]
+    over = [(kind, key) for key in lasting.keys() - causes.keys()]
+    alarms_update(reported=news[:SWEPT_AT_ONCE], cleared=over[:SWEPT_AT_ONCE])

@@ -20,6 +20,7 @@ logger = logging.getLogger(__name__)
 # Messages of the channel layer may be lost with Valkey; looking into the tables every few seconds makes up for it.
 LOOK_EVERY_S: Final = 5.0
 # A look covers a share of the sessions: all of a few, and a third of many. The sweep doubts a device after 25 s.
+# With the slow heartbeat it waits twice as long, and a look covers a sixth.
 LOOKED_AT_ONCE, SHARES = 500, 3
 CROWD_SIZE, CROWD_WITHIN_S = 100, 10.0
 # A process with a crowd is overloaded for a while after its timer was this late, or agents had to queue.
@@ -166,13 +167,14 @@ class Fleet:
             await asyncio.to_thread(sessions.admission_note, self._starved_until_s - time.monotonic())
         for own in self._consumers.values():
             for consumer in own.values():
-                if consumer.is_welcomed:
-                    consumer.reassure()
+                consumer.reassure()
         if self.door.locked():
             await asyncio.to_thread(storm_note)
 
     async def _look(self) -> None:
         share_count = 1 if len(self._consumers) <= LOOKED_AT_ONCE else SHARES
+        if len(self._consumers) >= sessions.SLOW_HEARTBEAT_FROM:
+            share_count *= 2
         self._look_count += 1
         share = (own for pk, own in self._consumers.items() if (pk + self._look_count) % share_count == 0)
         welcomed = {key: each for own in share for key, each in own.items() if each.is_welcomed}

@@ -55,8 +55,7 @@ def _news_store(reports: Mapping[int, Mapping[str, Sequence[Any]]]) -> None:
     rows_update(changed, ["is_learned", "reported_addresses"])
     device_ids = {row.device_id for row in changed}
     devices_mark(device_ids)
-    for device_id in device_ids:
-        device_announce(device_id)
+    device_announce(*device_ids)
 
 
 def _changed(

@@ -42,6 +42,8 @@ FLEET_SIZE: Final = "inventory:fleet_size"
 COUNT_REUSED_FROM: Final = 500
 # With so many agents, a fleet process asks for half as many heartbeats, and the sweep waits twice as long.
 SLOW_HEARTBEAT_FROM: Final = 3000
+# A sweep holds its rows and a thread for about a second. The next one takes the rest.
+SWEPT_AT_ONCE: Final = 1000
 _IDENTITY: Final = ("name", "roles", "inherited_roles", "token_hash", "agent_name", "clock_offset_s")
 _OF_SESSION: Final = (
     *("agent_version", "agent_name", "boot_id", "capabilities", "former_boot_id", "last_seen_at"),
@@ -308,7 +310,9 @@ def devices_sweep() -> int:
     """
     offline_after = OFFLINE_AFTER * (2 if _fleet_size() >= SLOW_HEARTBEAT_FROM else 1)
     late = timezone.now() - offline_after / 2
-    online = Device.objects.filter(status=DeviceStatus.ONLINE)
+    online = Device.objects.filter(status=DeviceStatus.ONLINE).order_by()
+    if not online.filter(last_seen_at__lt=late).exists():
+        return 0
     is_doubted = Q(doubted_at__gt=F("last_seen_at"))
     with transaction.atomic():
         unheard = online.filter(~is_doubted, last_seen_at__lt=late).select_for_update(
@@ -318,7 +322,9 @@ def devices_sweep() -> int:
         silent = online.filter(is_doubted, doubted_at__lt=late).select_for_update(
             skip_locked=True, no_key=True
         )
-        if not (sessions := list(silent.values_list("pk", "session_id"))) or cache.get(ADMITTING):
+        if not (sessions := list(silent.values_list("pk", "session_id")[:SWEPT_AT_ONCE])) or cache.get(
+            ADMITTING
+        ):
             return 0
         return sum(devices_gone(sessions, f"no heartbeat for {offline_after.total_seconds():.0f} s"))
 
@@ -366,6 +372,4 @@ def _event_about(name: str, event_type: str, data: dict[str, Any], device_id: in
 
 
 def _publish(events: Sequence[Event]) -> None:
-    for event in events_publish(events):
-        if event.device_id is not None:
-            device_announce(event.device_id)
+    device_announce(*(event.device_id for event in events_publish(events) if event.device_id is not None))

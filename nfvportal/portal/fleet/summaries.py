@@ -11,7 +11,9 @@ from typing import Final
 
 from django.db import connection, transaction
 from django.db.models import Max, Min
+from psycopg2.extras import execute_values
 
+from nfvportal.celery import app
 from nfvportal.portal.base.bulk_sql import try_lock
 from nfvportal.portal.events.bulk_reactions import yields_to_storm
 from nfvportal.portal.fleet.batching import BusyError
@@ -33,6 +35,7 @@ _ADVANCE: Final = """
     SET previous_id = s.last_id, last_id = greatest(s.last_id, excluded.last_id), at = excluded.at
     RETURNING device_id, boot_id, previous_id
 """
+_QUEUE: Final = "INSERT INTO inventory_queuedsummary (device_id, role, batches) VALUES %s"
 
 
 @transaction.atomic
@@ -53,11 +56,12 @@ def summaries_queue(deliveries: Sequence[Delivery]) -> None:
     with connection.cursor() as cursor:
         cursor.execute(_ADVANCE, [list(column) for column in zip(*frames, strict=True)])
         stored_id = {(device_id, boot_id): last for device_id, boot_id, last in cursor.fetchall()}
-    QueuedSummary.objects.bulk_create(
-        QueuedSummary(device_id=device_id, role=frame["role"], batches=json.dumps(frame["batches"]))
-        for (device_id, boot_id, frame_id), frame in frames.items()
-        if frame_id > stored_id[device_id, boot_id]
-    )
+        rows = [
+            (device_id, frame["role"], json.dumps(frame["batches"], separators=(",", ":")))
+            for (device_id, boot_id, frame_id), frame in frames.items()
+            if frame_id > stored_id[device_id, boot_id]
+        ]
+        execute_values(cursor, _QUEUE, rows, page_size=max(len(rows), 1))
 
 
 def summaries_store() -> int:
@@ -68,11 +72,16 @@ def summaries_store() -> int:
     with try_lock(LOCK) as has_work:
         while has_work and time.monotonic() < until_s:
             with transaction.atomic():
-                rows = list(QueuedSummary.objects.order_by("pk")[:BATCH_SIZE])
+                oldest = QueuedSummary.objects.order_by("pk").values_list(
+                    "pk", "role", "device_id", "batches"
+                )
+                rows = list(oldest[:BATCH_SIZE])
                 batches = [
-                    (row.role, row.device_id, columns) for row in rows for columns in json.loads(row.batches)
+                    (role, device, each) for _, role, device, text in rows for each in json.loads(text)
                 ]
                 samples_ingest(batches, can_retry=True)
-                QueuedSummary.objects.filter(pk__in=[row.pk for row in rows]).delete()
+                QueuedSummary.objects.filter(pk__in=[pk for pk, *_ in rows]).delete()
             count, has_work = count + len(rows), len(rows) == BATCH_SIZE
+    if has_work:  # behind what waits in the queue, but without the pause until the next scheduled run
+        app.send_task("inventory.store_summaries", queue="engine", retry=False, expires=BUDGET_S)
     return count

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from celery import shared_task
+from django.core.cache import cache
 from django.db.models import Expression
 
 from nfvportal.portal.base.work import Work
@@ -10,16 +11,19 @@ from nfvportal.portal.events.bulk_reactions import is_storm
 from nfvportal.portal.fleet.device_alarms import device_alarms_sweep
 from nfvportal.portal.fleet.portal_alarms import portal_alarms_check
 from nfvportal.portal.fleet.samples import Batch, samples_ingest
-from nfvportal.portal.fleet.sessions import devices_sweep
+from nfvportal.portal.fleet.sessions import ADMITTING, devices_sweep
 from nfvportal.portal.fleet.summaries import summaries_store
 from nfvportal.portal.fleet.takeovers import standby_alarms_sweep
-from nfvportal.portal.inventory.desired_states import BATCH_SIZE, devices_reconcile, marked_reconcile
+from nfvportal.portal.inventory.desired_states import devices_reconcile, marked_reconcile
 from nfvportal.portal.inventory.models import Device, DeviceMark, QueuedSummary
 from nfvportal.portal.jobs.turns import next_turn
 
 # Less than the period of the sweep, which continues with the rest.
 RECONCILE_BUDGET_S = 1.5
 DEVICES_PER_RUN = 200
+# How many devices have not been computed since a large portal started, perhaps with another version.
+OUTDATED = "inventory:outdated_count"
+SHARES_AFTER_START = 4
 
 
 @shared_task(name="inventory.sweep_offline")
@@ -50,23 +54,17 @@ def reconcile_work(_now: Expression) -> Work:
 
 @shared_task(name="inventory.reconcile_all")
 def reconcile_all() -> int:
-    """Compute the desired states of every device; of a large inventory, the next share."""
-    if is_storm():
+    """Compute the desired states of every device; of a large inventory, the next share, or several after a start."""
+    if is_storm() or ADMITTING in cache:
         return 0
-    ids = Device.objects.order_by().values_list("pk", flat=True)
-    return devices_reconcile(next_turn("inventory.reconcile_all", ids, DEVICES_PER_RUN))
-
-
-@shared_task(name="inventory.reconcile_after")
-def reconcile_after(device_id: int) -> None:
-    """Compute the desired states of all devices with a higher ID, a batch at a time, with pauses for other work."""
-    if not is_storm():
-        later = Device.objects.filter(pk__gt=device_id).order_by("pk").values_list("pk", flat=True)
-        if not (ids := list(later[:BATCH_SIZE])):
-            return
-        devices_reconcile(ids)
-        device_id = ids[-1]
-    reconcile_after.apply_async([device_id], queue="control", countdown=1)
+    ids = list(Device.objects.order_by().values_list("pk", flat=True))
+    outdated_count = cache.get(OUTDATED, 0)
+    count = 0
+    for _ in range(SHARES_AFTER_START if outdated_count > 0 else 1):
+        count += devices_reconcile(next_turn("inventory.reconcile_all", ids, DEVICES_PER_RUN))
+    if outdated_count > 0:
+        cache.set(OUTDATED, outdated_count - count, timeout=None)
+    return count
 
 
 @shared_task(name="inventory.ingest")

@@ -69,9 +69,14 @@ def roles_mark(*roles: str) -> None:
     devices_mark(Device.objects.filter(roles__has_any_keys=list(roles)).values_list("pk", flat=True))
 
 
-def device_announce(device_id: int) -> None:
-    """Tell the pages of devices, after the commit, that what they say of one may have changed."""
-    transaction.on_commit(lambda: publish("devices", "device_changed", {"device": device_id}), robust=True)
+def device_announce(*device_ids: int) -> None:
+    """Tell the pages of devices, after the commit, that what they say of some may have changed.
+
+    One message serves many devices. It names none of them, so that every page looks again.
+    """
+    if device_ids:
+        data = {"device": device_ids[0]} if len(set(device_ids)) == 1 else {}
+        transaction.on_commit(lambda: publish("devices", "device_changed", data), robust=True)
 
 
 def _ask(device_ids: list[int]) -> None:
@@ -160,8 +165,7 @@ def _batch_reconcile(device_ids: list[int]) -> set[int]:
         changed = [device.pk for device in devices if _states_write(device, known)]
         if marks:
             DeviceMark.objects.filter(pk__in=marks).delete()
-        for pk in {*marks.values(), *changed}:
-            device_announce(pk)
+        device_announce(*marks.values(), *changed)
         if changed:
             transaction.on_commit(lambda: _sessions_wake(changed), robust=True)
     return locked
@@ -323,8 +327,7 @@ def desired_states_applied(answers: Sequence[tuple[int, Mapping[str, Any]]]) -> 
             )
             changed.add(state)
     rows_update(changed, ["applied_revision", "applied_ok", "applied_error", "applied_at"])
-    for device_id in with_news:
-        device_announce(device_id)
+    device_announce(*with_news)
 
 
 def held_roles_note(device_id: int, held: Iterable[str]) -> None:

@@ -144,7 +144,7 @@ def announce_agents(device_ids: Collection[int]) -> None:
     sites = {pk for ends in watched.values_list("gateway_a__site", "gateway_b__site") for pk in ends}
     if gateways := [device for device in devices if "wan.gateway" in device.roles]:
         _announce_list()
-    for device in gateways:
+    for device in gateways if followed([LIST_TOPIC]) else ():
         data: WanChange = {"agent": agent_data(device)}
         transaction.on_commit(partial(publish, LIST_TOPIC, "agent_changed", data))
     for device in (each for each in devices if each.site_id in sites):

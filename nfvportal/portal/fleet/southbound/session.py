@@ -423,6 +423,10 @@ class Session:
             return (welcome, *withdrawals) if withdrawals else self._refuse("unknown_device", DELETED)
         capabilities = dict(frame["capabilities"])
         event_id = self._resume(capabilities.pop(wire.RESUME, None))
+        if self._can_slow_down and self._pace().get(
+            "is_overloaded"
+        ):  # or it would send its summaries at once
+            welcome = Send({**welcome.frame, "is_overloaded": True})
         held = tuple(frame.get("held", ()))
         online = GoOnline(frame["version"], frame["boot_id"], capabilities, frame["device"], held, event_id)
         clock = (ClockSeen(frame["at_s"]),) if "at_s" in frame else ()

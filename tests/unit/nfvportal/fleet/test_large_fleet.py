@@ -6,15 +6,16 @@ import json
 import time
 
 import pytest
-from django.core.cache import cache
+from django.core.cache import cache, caches
 from django.utils import timezone
 
 from nfvportal.agent.connection import Connection
 from nfvportal.agent.spool import Spool
+from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.fleet import consumers, fleet, sessions
+from nfvportal.portal.fleet import consumers, device_alarms, fleet, sessions
 from nfvportal.portal.fleet.leases import lease_request
-from nfvportal.portal.inventory.models import Device, QueuedSummary
+from nfvportal.portal.inventory.models import Device, QueuedSummary, Site
 from tests.support.web import eventually, in_database
 from tests.unit.nfvportal.fleet.served_agent import (
     _applied,
@@ -212,3 +213,24 @@ async def test_a_full_inbox_counts_as_overload(server, token, tmp_path, monkeypa
         agent._spool.add("test.echo", [{"n": [1]}])
         await eventually(lambda: own.is_overloaded)
         assert len(agent._spool) == 1
+
+
+def test_a_large_outage_is_swept_in_shares(monkeypatch):
+    for module in (sessions, device_alarms):
+        monkeypatch.setattr(module, "SWEPT_AT_ONCE", 2)
+    cache.delete(sessions.ADMITTING)
+    cache.set(device_alarms.RUNNING_SINCE, 0.0, 10)
+    long_ago, site = timezone.now() - 3 * sessions.OFFLINE_AFTER, Site.objects.create(name="site")
+    silent = {"status": "online", "last_seen_at": long_ago, "doubted_at": long_ago + sessions.OFFLINE_AFTER}
+    for name in "abc":
+        Device.objects.create(name=name, site=site, kind="gateway", roles=["wan.gateway"], **silent)
+    assert [sessions.devices_sweep() for _ in range(3)] == [2, 1, 0]
+    Device.objects.update(status_since=long_ago)
+    for count in (2, 3):
+        device_alarms.device_alarms_sweep()
+        assert Alarm.objects.filter(kind=device_alarms.OFFLINE, lasts=True).count() == count
+
+
+def test_requests_and_tasks_share_the_connections_of_the_cache():
+    pools = {caches.create_connection("default")._cache.get_client().connection_pool for _ in range(2)}
+    assert len(pools) == 1

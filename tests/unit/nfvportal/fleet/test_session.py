@@ -190,7 +190,8 @@ def test_endings_from_the_portal(end: str, code: str) -> None:
 def test_overload_slows_the_heartbeat_only_of_agents_that_know_how(offer, heartbeat_s):
     pace = OVERLOADED_PACE
     session = Session(GW_A, 0.0, pace=lambda: pace)
-    session.received(json.dumps(HELLO | {"capabilities": {wire.RESUME: offer}}), 0.0)
+    *_, welcome, _ = session.received(json.dumps(HELLO | {"capabilities": {wire.RESUME: offer}}), 0.0)
+    assert welcome.frame.get("is_overloaded", False) == (heartbeat_s > HEARTBEAT_S)
     assert session.pinged(1.0, 0.0).get("heartbeat_s", HEARTBEAT_S) == heartbeat_s
     assert session.tick(SILENT_BEATS * heartbeat_s) == ()
     pace = {}

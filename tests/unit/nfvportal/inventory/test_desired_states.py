@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from cryptography.fernet import Fernet
+from django.core.cache import cache
 from django.db import connection, transaction
 
 from nfvportal.common.errors import InvalidInputError
@@ -102,16 +103,14 @@ def test_a_large_portal_starts_first_and_then_computes_every_device(monkeypatch)
     devices = [make(name, ["test.one"]) for name in "abc"]
     marked_reconcile()
     Device.objects.update(note="new")
-    sent = []
     monkeypatch.setattr(prepare, "COMPUTED_BEFORE_START", 2)
-    monkeypatch.setattr(tasks, "BATCH_SIZE", 2)
-    monkeypatch.setattr(tasks.reconcile_after, "apply_async", lambda arguments, **_: sent.append(arguments))
+    monkeypatch.setattr(tasks, "DEVICES_PER_RUN", 1)
+    monkeypatch.setattr(tasks, "SHARES_AFTER_START", 2)
+    cache.delete(tasks.ADMITTING)
     prepare.reconcile(is_portal_down=True)
-    notes = []
-    while sent:
-        notes.append([spec_of(device)["note"] for device in devices].count("new"))
-        tasks.reconcile_after(*sent.pop())
-    assert notes == [0, 2, 3]
+    assert "new" not in {spec_of(device)["note"] for device in devices}
+    assert [tasks.reconcile_all() for _ in range(3)] == [2, 2, 1]
+    assert {spec_of(device)["note"] for device in devices} == {"new"}
     assert not DeviceMark.objects.exists(), "a marked device would be shown as applying"
 
 
