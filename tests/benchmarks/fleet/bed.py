@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 import psutil
 from websockets.exceptions import WebSocketException
 
+from nfvportal.plugins.priority import FOR_HEARTBEATS
 from nfvportal.server.check import CheckError
 from nfvportal.server.tether import tether
 from tests import CHECKOUT
@@ -30,7 +31,13 @@ PATIENCE_S = 900
 BRANCHES_PER_HUB, JOINED_AT_ONCE = 1000, 250
 # From this size, the simulated gateways would need a core to sample as often as real ones.
 LARGE_FROM, LARGE_SAMPLE_S = 2001, 30
+# Of so large a fleet, only the headquarters and the last branches have real agents. The others have light ones.
+REAL_OF_LARGE = 500
+TOKEN_PREFIX = "nfv_dev_"
 CPU_GROUPS = Path("/sys/fs/cgroup")
+# The oldest is enough, and costs no scan.
+LATE_SUMMARIES = """(SELECT created_at FROM inventory_queuedsummary ORDER BY id LIMIT 1) oldest
+    WHERE created_at < now() - interval '30 s'"""
 IS_OPEN = "opened_at IS NOT NULL AND closed_at IS NULL"
 UNFINISHED = (
     "events_event WHERE pending_tasks <> '{}'",
@@ -49,15 +56,9 @@ NETWORKS = """
     SELECT gateway_a_id, 'lan', 'lan0', replace(prefix, '.0/', '.1/'), '', 'trusted', true, '', 720, '[]'
     FROM wan_virtualsubnet s JOIN wan_sitepair p ON p.id = s.pair_id WHERE index = 1;
     INSERT INTO inventory_devicemark (device_id) SELECT id FROM inventory_device; COMMIT; SELECT 1"""
-TOKENS = """
-import json
-from nfvportal.portal.inventory.models import Device
-from nfvportal.portal.inventory.services import TOKEN_PREFIX, token_hash
-tokens = {name: TOKEN_PREFIX + name for name in Device.objects.values_list("name", flat=True)}
-for name, token in tokens.items():
-    Device.objects.filter(name=name).update(token_hash=token_hash(token))
-print(json.dumps(tokens))
-"""
+TOKENS = f"""
+    UPDATE inventory_device SET token_hash = encode(sha256(('{TOKEN_PREFIX}' || name)::bytea), 'hex')
+    RETURNING name, '{TOKEN_PREFIX}' || name"""
 
 
 class Pager(http.server.BaseHTTPRequestHandler):
@@ -129,7 +130,7 @@ class FleetBed(Operator):
         self.call("notifications/recipients", name="noc", address=address, secret="s" * 20)
 
     def join(self, *other_servers, sample_s=0):
-        tokens = list(json.loads(self.portal.manage("shell", "-c", TOKENS).splitlines()[-1]).items())
+        tokens = self.portal.ask(TOKENS)
         tokens.sort(key=lambda each: not each[0].startswith("hq"))  # else their branches would raise alarms
         self.gateways = self._spawn(
             "-m",
@@ -142,11 +143,14 @@ class FleetBed(Operator):
         if self.size >= LARGE_FROM:
             # With this many, all agents miss their heartbeats whenever their process waits for a processor.
             with suppress(OSError):
-                Path(f"/proc/{self.gateways.pid}/autogroup").write_text("-10")
+                Path(f"/proc/{self.gateways.pid}/autogroup").write_text(str(FOR_HEARTBEATS))
         self.tell("use_servers", [self.portal.url, *other_servers])
+        light = {f"{pair}-gw" for pair in self.pairs[:-REAL_OF_LARGE] if self.size >= LARGE_FROM}
         for at in range(0, len(tokens), JOINED_AT_ONCE):
-            self.tell("start", str(self.folder), dict(tokens[at : at + JOINED_AT_ONCE]))
-            self.wait(lambda: not self.tell("status")["away"], "the agents connect")
+            share = tokens[at : at + JOINED_AT_ONCE]
+            self.tell("start", str(self.folder), {name: own for name, own in share if name not in light})
+            self.tell("start_light", {name: own for name, own in share if name in light})
+            self.wait(lambda: not self.tell("away_count"), "the agents connect")
         self.recover()
 
     def tell(self, *call):
@@ -179,6 +183,13 @@ class FleetBed(Operator):
         )
         self.pager.titles.clear()
 
+    def is_current(self):
+        """Whether all agents are connected, and nothing that they have to tell has waited for long."""
+        if self.count(LATE_SUMMARIES):
+            return False
+        status = self.tell("status")
+        return not (status["away"] or status["events"] or status["late_summaries"])
+
     def missing_minutes(self, since_s):
         """Return how many summaries are missing from then until the last full minute, once agents have sent them."""
         first, end = math.ceil(since_s / 60) * 60, time.time() // 60 * 60
@@ -188,8 +199,9 @@ class FleetBed(Operator):
             SELECT wan_link_id, minute FROM wan_linkminute WHERE is_summary UNION
             SELECT wan_link_id, hour + unnest(minutes) * interval '1 minute' FROM wan_minutepack) m WHERE {within}"""
         expected = 2 * self.size * round((end - first) / 60)
-        with suppress(AssertionError):
-            wait_until(lambda: self.count(stored) == expected, "all summaries", every_s=2, within_s=120)
+        with suppress(AssertionError):  # counting takes seconds of the portal's cores, so it comes last
+            self.wait(self.is_current, "the summaries are stored")
+            wait_until(lambda: self.count(stored) == expected, "all summaries", every_s=15, within_s=90)
         return expected - self.count(stored)
 
     def by_part(self, measure):

@@ -23,21 +23,17 @@ from apps.wan.history.agent.site import HOSTS_AGAIN_S, USAGE_EVERY_S
 from apps.wan.pairs.agent.links.site_pair import SAMPLE_EVERY_S, SAMPLE_INTERVALS
 from nfvportal.agent import portal, roles, runner
 from nfvportal.agent.connection import Connection
+from nfvportal.agent.outbox import Outbox
 from nfvportal.agent.path_watch import STALLED_CHECKS
 from nfvportal.agent.rollback import SETTLE_S
 from nfvportal.agent.runner import Agent, AgentOptions
 from nfvportal.common import wire
 from nfvportal.server.websocket_protocol import READ_BYTES
+from tests.benchmarks.fleet.light_agents import INTERFACES, LightAgent, busiest_of, later, leases_of
 from tests.scripted.gateway import ROLE, ScriptedGateway
 
-HOST_COUNT = 50
-DESTINATIONS = [f"198.18.{100 + number // 100}.{100 + number % 100}" for number in range(300)]
 GATEWAYS = {}
 EVENTS = Counter()
-
-
-def later(delay_s, function, *arguments):
-    return asyncio.get_running_loop().call_later(delay_s, function, *arguments)
 
 
 class Gateway(ScriptedGateway):
@@ -77,16 +73,11 @@ class Gateway(ScriptedGateway):
     def measure_site(self, at_s):
         """The real part measures far more often than it reports. The portal gets the same."""
         lan = self.asked[0].spec.virtual_subnets[0].prefix.rpartition(".")[0]
-        hosts = [f"{lan}.{130 + number}" for number in range(HOST_COUNT)]
-        top = (
-            [[each, random.getrandbits(22), random.getrandbits(18)] for each in addresses]
-            for addresses in (hosts, random.sample(DESTINATIONS, 50))
-        )
-        self.sample_usage(at_s, USAGE_EVERY_S, *top)
+        self.sample_usage(at_s, USAGE_EVERY_S, *busiest_of(lan))
         if at_s < self.hosts_due_s:
             return
         self.hosts_due_s = at_s + HOSTS_AGAIN_S
-        leases = [[f"02:00:00:00:01:{at:02x}", host, f"desk-{at}", 40_000] for at, host in enumerate(hosts)]
+        leases = leases_of(lan)
         self.sample_hosts(at_s, leases)
         self.sample(
             BatchKind.HOSTS,
@@ -175,15 +166,21 @@ class SimulatedAgent(Agent):
         return self._connection is not None and self._welcomed_s < math.inf
 
     @property
+    def is_away(self):
+        return not self.is_connected or self._options.device not in GATEWAYS
+
+    @property
+    def pending_counts(self):
+        return self._outbox.pending_count, len(self._spool)
+
+    @property
     def has_late_summary(self):
         return len(self._spool) > 0 and self._spool._entries[0].added_s < time.monotonic() - 30
 
     def _on_welcome(self):
         super()._on_welcome()
         if self._options.device.startswith("b"):
-            addresses = [["192.168.1.2/24"], ["192.168.2.2/24"]]
-            columns = {"name": ["wan1", "wan2"], "mac": ["02:00:00:00:00:01"] * 2, "addresses": addresses}
-            self._connection.reply({"type": "samples", "role": wire.INTERFACES, "columns": columns})
+            self._connection.reply({"type": "samples", "role": wire.INTERFACES, "columns": INTERFACES})
 
     def _save(self):
         super()._save()
@@ -202,7 +199,7 @@ class Fleet:
         self.agents, self.tasks, self.urls = {}, [], []
 
     def use_servers(self, urls):
-        self.urls[:] = [url.rstrip("/").replace("http:", "ws:") for url in urls]
+        self.urls[:] = [url.rstrip("/").replace("http://localhost", "ws://127.0.0.1") for url in urls]
 
     def sample_every(self, period_s):
         """An unwatched gateway sends the same summaries from fewer samples."""
@@ -216,14 +213,23 @@ class Fleet:
             self.tasks.append(asyncio.create_task(self.agents[name].run()))
         gc.freeze()
 
+    def start_light(self, tokens):
+        capabilities = runner._capabilities(Outbox(""))
+        for name, token in tokens.items():
+            self.agents[name] = LightAgent(name, token, self.urls, capabilities)
+            self.tasks.append(asyncio.create_task(self.agents[name].run()))
+        gc.freeze()
+
+    def away_count(self):
+        return sum(agent.is_away for agent in self.agents.values())
+
     def status(self):
         agents = self.agents.values()
+        events, summaries = map(sum, zip(*(agent.pending_counts for agent in agents), strict=True))
         return {
-            "away": sum(
-                not agent.is_connected or name not in GATEWAYS for name, agent in self.agents.items()
-            ),
-            "events": sum(agent._outbox.pending_count for agent in agents),
-            "summaries": sum(len(agent._spool) for agent in agents),
+            "away": self.away_count(),
+            "events": events,
+            "summaries": summaries,
             "late_summaries": sum(agent.has_late_summary for agent in agents),
             "emitted": EVENTS,
         }

@@ -15,15 +15,14 @@ import psutil
 from apps.wan.history.agent.links import AROUND_INCIDENT_S
 from nfvportal.server.bench.rows import Row
 from tests import CHECKOUT
-from tests.benchmarks.fleet.bed import LARGE_FROM, LARGE_SAMPLE_S, fleet_bed, lan_of
+from tests.benchmarks.fleet.bed import LARGE_FROM, LARGE_SAMPLE_S, LATE_SUMMARIES, fleet_bed, lan_of
 from tests.benchmarks.fleet.storage import month_enter, storage_rows
 from tests.benchmarks.fleet.traffic import traffic_rows
 from tests.unit.compatibility.history import release_extract
 
 QUICK_SIZE, DASHBOARDS = 20, 10
 STEADY_S = 300  # usage is summarised this often
-STARVED_S, WITHIN_S = 120, 300
-LATE_SUMMARIES = "inventory_queuedsummary WHERE created_at < now() - interval '30 s'"
+STARVED_S, WITHIN_S = 120, 420
 # A start counts as an incident, and the gateways report their hosts for the first time.
 SETTLE_S = max(AROUND_INCIDENT_S, STEADY_S)
 RELEASE = "9164936d"
@@ -114,12 +113,29 @@ def restart(bed):
     bed.stop_server()
     bed.start_server()
     down_s = time.time() - since_s
-    back = times_until(time.monotonic() - down_s, all=lambda: not bed.tell("status")["away"])
-    time.sleep(65)  # until a device would be called offline
-    own_alarms = bed.count(f"alarms_alarm WHERE opened_at > to_timestamp({since_s}) AND kind LIKE 'health.%'")
+    back = times_until(time.monotonic() - down_s, all=lambda: not bed.tell("away_count"))
+    back |= times_until(time.monotonic() - (time.time() - since_s), current=bed.is_current)
+    time.sleep(
+        max(0, since_s + (back["all"] or 0) + 65 - time.time())
+    )  # until a device would be called offline
+    own_alarms = bed.portal.ask(
+        "SELECT kind FROM alarms_alarm WHERE opened_at > to_timestamp(%s) AND kind ~ '^health'", since_s
+    )
     return [
-        Row("restart_all_back", back["all"], "s", 120, detail={"portal_down_s": round(down_s)}),
-        Row("restart_false_reports", false_reports(bed, since_s) + own_alarms, "count", 0),
+        Row(
+            "restart_all_back",
+            back["all"],
+            "s",
+            120,
+            detail={"portal_down_s": round(down_s), "history_current_s": back["current"]},
+        ),
+        Row(
+            "restart_false_reports",
+            false_reports(bed, since_s) + len(own_alarms),
+            "count",
+            0,
+            detail={"about_the_portal": own_alarms},
+        ),
         Row("restart_summaries_lost", bed.missing_minutes(since_s - 60), "count", 0),
     ]
 
@@ -129,15 +145,9 @@ def starved(bed, duration_s):
     since_s = time.time()
     with bed.limited_to(0.1):
         time.sleep(duration_s)
-        away = bed.tell("status")["away"]
+        away = bed.tell("away_count")
 
-    def is_current():
-        status = bed.tell("status")
-        return not (
-            status["away"] or status["events"] or status["late_summaries"] or bed.count(LATE_SUMMARIES)
-        )
-
-    took = times_until(time.monotonic(), back=lambda: not bed.tell("status")["away"], current=is_current)
+    took = times_until(time.monotonic(), back=lambda: not bed.tell("away_count"), current=bed.is_current)
     detail = {"away_at_the_end": away, "all_back_s": took["back"]}
     return [
         Row("starved_recovered", took["current"], "s", 120, detail=detail),
