@@ -11,6 +11,6 @@ class EventAdmin(ReadOnlyAdmin):
     """Read-only list of events."""
 
     list_display = ("at", "type", "severity", "subject", "device_name", "dispatched_at")
-    list_filter = ("severity", "type")
+    list_filter = ("at", "severity", "type")
     search_fields = ("type", "subject", "device_name")
-    date_hierarchy = "at"
+    show_full_result_count = False
