@@ -153,6 +153,7 @@ class Connection:
                     self.wake.set()
                 self._is_portal_overloaded = frame.get("is_overloaded", False)
                 self._slow_heartbeat_s = min(frame.get("heartbeat_s", 0.0), MAX_HEARTBEAT_S)
+                self._telemetry.is_sparing = self._slow_heartbeat_s > 0
             case "update":
                 self._on_update(frame["sha256"])
             case "retry":

@@ -16,11 +16,13 @@ class Telemetry:
 
     Args:
         has_summaries: false without a portal, or with one that is too old. Roles then send every sample.
+        is_sparing: the portal serves very many agents or is overloaded, so reports that can be joined are sent seldom.
         on_lease: role -> what to call, on the event loop, when one of its leases begins.
     """
 
     spool: Spool
     has_summaries: bool
+    is_sparing: bool = False
     on_lease: dict[str, Callable[[], None]] = field(default_factory=dict)
     _until_s: dict[tuple[str, str], float] = field(default_factory=dict)
 

@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 from apps.wan.formats.batches import BatchKind, typed
 from apps.wan.history.agent.links import minute_of, minute_summary
 from apps.wan.history.agent.reporter import SPREAD_S
-from apps.wan.history.agent.site import HOSTS_AGAIN_S, USAGE_EVERY_S
+from apps.wan.history.agent.site import HOSTS_AGAIN_S, SPARING_USAGE_EVERY_S, USAGE_EVERY_S
 from apps.wan.shared.agent.rows import batches_of
 from nfvportal import __version__
 from nfvportal.agent import portal, runner
@@ -131,7 +131,7 @@ class LightAgent:
         self.digests, self.state, self.links, self.lan = {}, None, [], ""
         self.welcomed_s = self.heard_s = self.spread_s = self.slow_heartbeat_s = self.waited_s = 0.0
         self.is_resumed = self.is_portal_overloaded = False
-        self.usage_due_s = time.time() + random.uniform(0, USAGE_EVERY_S)
+        self.usage_due_s = time.time() + random.uniform(0, SPARING_USAGE_EVERY_S)
         self.hosts_due_s = time.time() + random.uniform(0, HOSTS_AGAIN_S)
 
     @property
@@ -273,9 +273,10 @@ class LightAgent:
             batch(BatchKind.LOAD, [load]),
         ]
         if at_s >= self.usage_due_s:
-            self.usage_due_s += USAGE_EVERY_S
+            every_s = SPARING_USAGE_EVERY_S if self.slow_heartbeat_s else USAGE_EVERY_S
+            self.usage_due_s += every_s
             hosts, destinations = busiest_of(self.lan)
-            usage = {"at_s": at_s, "interval_s": USAGE_EVERY_S, "hosts": hosts, "destinations": destinations}
+            usage = {"at_s": at_s, "interval_s": every_s, "hosts": hosts, "destinations": destinations}
             batches.append(batch(BatchKind.USAGE, [usage]))
         self.keep(batches)
         if at_s >= self.hosts_due_s:

@@ -154,6 +154,18 @@ def test_volumes_and_usage_count_once_whether_watched_or_not_and_through_a_lost_
     assert UsageHour.objects.get().hosts == {"10.1.1.9": [300, 100, ""]}
 
 
+@pytest.mark.parametrize(("is_sparing", "interval_s"), [(False, 295), (True, 895)])
+def test_a_portal_with_very_many_agents_gets_usage_less_often(start, is_sparing, interval_s):
+    gateway = start()
+    LanSettings.objects.create(gateway=gateway.device, counts_usage=True)
+    gateway.telemetry.is_sparing = is_sparing
+    for _ in range(interval_s // 5 + 1):
+        gateway.sample(interval_s=5, hosts=[["10.1.1.9", 3, 1]], destinations=[])
+        gateway.run(5)
+    gateway.deliver()
+    assert gateway.device.lan_report.usage["interval_s"] == interval_s
+
+
 def test_a_renewed_dhcp_lease_is_reported_before_it_would_expire(start):
     gateway, reported = start(), set()
     for minute in range(30):

@@ -146,7 +146,8 @@ class Reporter:
                 for (link, name), sent_bytes in (+self._volumes).items()
             ]
             self._volumes.clear()
-            is_usage_due = is_last or self._usage.is_due
+            is_sparing = self._telemetry is not None and self._telemetry.is_sparing
+            is_usage_due = is_last or self._usage.is_due(is_sparing=is_sparing)
             usage = self._usage.take(keep_count=0 if is_last else 1) if is_usage_due else []
             load = self._load.take_load(minute_of(at_s))
             busiest = self._load.take_busiest(minute_of(at_s), self._slowest_bps)

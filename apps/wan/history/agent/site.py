@@ -8,7 +8,8 @@ from typing import Final
 from apps.wan.formats.lan_spec import MAX_HOSTS, MAX_TALKERS
 from apps.wan.shared.agent.rows import Row
 
-USAGE_EVERY_S: Final = 300.0
+# Usage is half of what a branch costs the portal.
+USAGE_EVERY_S, SPARING_USAGE_EVERY_S = 300.0, 900.0
 LEASES_AGAIN_S: Final = 3600.0
 # A renewal is reported before the portal takes the lease for expired. Leases are offered here once a minute.
 BEFORE_EXPIRY_S: Final = 180.0
@@ -23,10 +24,10 @@ class UsageRecorder:
 
     rows: list[Row] = field(default_factory=list)
 
-    @property
-    def is_due(self) -> bool:
+    def is_due(self, *, is_sparing: bool) -> bool:
         """Whether they cover a summary's time."""
-        return bool(sum(row["interval_s"] for row in self.rows) >= USAGE_EVERY_S)
+        covered_s: float = sum(row["interval_s"] for row in self.rows)
+        return covered_s >= (SPARING_USAGE_EVERY_S if is_sparing else USAGE_EVERY_S)
 
     def take(self, *, keep_count: int = 0) -> list[Row]:
         """Return the sum of all but the newest ``keep_count`` reports, as one row or none."""

@@ -157,6 +157,7 @@ async def test_an_overloaded_portal_gets_fewer_heartbeats_and_its_summaries_late
         time.sleep(0.1)  # noqa: ASYNC251  # as when the process gets no CPU time
         await eventually(lambda: own.is_overloaded)
         assert (await pong())["heartbeat_s"] == 20
+        assert agent._telemetry.is_sparing
         agent._spool.add("test.echo", [{"n": [1]}])
         agent._context_for("test.echo").emit("test.urgent", {})
         await eventually(lambda: agent._outbox.pending_count == 0)
