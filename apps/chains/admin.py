@@ -11,11 +11,10 @@ from django.http import HttpRequest
 from apps.chains.formats.definition import service_parse
 from apps.chains.formats.plan_json import profile_parse, profile_to_json
 from apps.chains.models import Chain, ChainPlacement, ChainRevision, Deployment, NfType, Plan
-from apps.chains.services.nf_types import nf_type_delete, nf_type_edited
+from apps.chains.services.nf_types import nf_type_delete
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.guarded_admin import GuardedAdmin
 from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.web.pages.json_field import StrictJSONField
 
 
@@ -58,15 +57,10 @@ class NfTypeAdmin(GuardedAdmin):
         return ("slug",) if obj is not None else ()
 
     def save_model(self, request: HttpRequest, obj: NfType, form: ModelForm[NfType], change: bool) -> None:
-        """Save as a new version, with an audit entry."""
-        before = nf_type_edited(NfType.objects.get(pk=obj.pk)) if change else None
+        """Save as a new version."""
         obj.version = obj.version + 1 if change else 1
         obj.updated_by = request.user.get_username()
         super().save_model(request, obj, form, change)
-        action = "chains.nf_type_update" if change else "chains.nf_type_create"
-        audit_record(
-            actor=request.user, action=action, subject=obj.slug, before=before, after=nf_type_edited(obj)
-        )
 
     def has_delete_permission(self, request: HttpRequest, obj: NfType | None = None) -> bool:
         """Built-in types stay; those that a chain uses are kept by the service."""

@@ -49,7 +49,13 @@ from apps.chains.services.nf_types import (
     nf_type_parse,
     nf_type_update,
 )
-from apps.chains.services.rule_sets import override_delete, override_save, rule_set_delete, rule_set_save
+from apps.chains.services.rule_sets import (
+    host_of,
+    override_delete,
+    override_save,
+    rule_set_delete,
+    rule_set_save,
+)
 from apps.chains.services.setting_alarms import LIVE, naming_networks
 from apps.chains.specs import CLASSIFIER_ROLE
 from nfvportal.common.errors import InvalidInputError
@@ -61,6 +67,7 @@ from nfvportal.portal.config.schema import object_schema
 from nfvportal.portal.config.section import Data, Edit, FieldPath, Section
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
 from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import with_fields
 from nfvportal.portal.web.pages.form_layout import Step
 from nfvportal.sdk.nf_parameters import Schema
 
@@ -71,6 +78,7 @@ class NfTypes(Section):
     """Custom NF types, and changes to built-in ones."""
 
     serializer = NfTypeBodySerializer
+    audit = "chains.nf_type"
     key = ("slug",)
     reads, writes = Role.VIEWER, Role.OPERATOR
     title = "NF type"
@@ -139,6 +147,7 @@ class AttachmentPoints(Section):
     """The interfaces and options of classifiers."""
 
     serializer = AttachmentPointSerializer
+    audit = "chains.attachment"
     key = ("device",)
     key_lookup = "device__name"
     reads = Role.VIEWER
@@ -177,9 +186,7 @@ class AttachmentPoints(Section):
 
     def save_from_file(self, row: AttachmentPoint | None, fields: Data) -> AttachmentPoint:
         """Route a gateway's own ports, which the files of releases up to 0.11 may ask to bridge."""
-        wanted = copy(row) if row else AttachmentPoint()
-        for name, value in fields.items():
-            setattr(wanted, name, value)
+        wanted = with_fields(copy(row) if row else AttachmentPoint(), fields)
         if fields.get("mode") and (use := bridging_conflict(wanted)):
             self.warnings.append(f"{wanted.device.name} is routed, not transparent: {use.port} {use.purpose}")
             fields = {**fields, "mode": AttachmentMode.ROUTED.value, "propagates_link_state": False}
@@ -210,6 +217,7 @@ class Appliances(Section):
     """Virtual machines, containers and boxes that chains use, by a chain server's interfaces to them."""
 
     serializer = ApplianceSerializer
+    audit = "chains.appliance"
     reads = Role.VIEWER
     site_paths = ("device__site",)
     manual = "chains/appliances.md"
@@ -249,6 +257,7 @@ class RuleSets(Section):
     """Suricata rule sets: their sources and rollout settings. Uploaded rules are not configuration."""
 
     serializer = RuleSetSerializer
+    audit = "chains.rule_set"
     unrecorded = ("url",)
     manual = "chains/suricata.md"
     loses = "versions and uploaded rules"
@@ -269,11 +278,16 @@ class RuleSets(Section):
         """Return the page of rule sets."""
         return "/chains/suricata/rule-sets/"
 
+    def audit_values(self, row: RuleSet) -> Data:
+        """Show the part of the URL that is no secret."""
+        return {"url": host_of(row.url)}
+
 
 class SignatureOverrides(Section):
     """Suricata signatures that are disabled, or that alert or drop contrary to their rules."""
 
     serializer = SignatureOverrideSerializer
+    audit = "chains.signature_override"
     key = ("chain", "sid")
     reads, writes = Role.VIEWER, Role.OPERATOR
     manual = "chains/suricata.md"

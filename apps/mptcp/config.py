@@ -18,6 +18,7 @@ from nfvportal.portal.accounts.sealing import can_unseal, unseal
 from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.validators import validate_name
+from nfvportal.portal.notices.addresses import origin_of
 
 SECRET_MIN_LENGTH = 16
 
@@ -124,6 +125,7 @@ class Subscriptions(Section):
     """Webhooks that receive the changes of MPTCP connections."""
 
     serializer = SubscriptionConfigSerializer
+    audit = "mptcp.subscription"
     secrets = ("secret",)
     unordered = ("kinds",)
     excluded = ("after",)
@@ -154,6 +156,10 @@ class Subscriptions(Section):
     def delete(self, row: Subscription) -> None:
         """Delete the subscription."""
         subscription_delete(row=row, user=self.actor)
+
+    def audit_subject(self, row: Subscription) -> str:
+        """Return the part of the URL that is no secret."""
+        return origin_of(row.url)
 
 
 def _check_role(device: Device, role: str) -> None:

@@ -21,9 +21,8 @@ from apps.chains.specs import CLASSIFIER_ROLE, FABRIC, SERVER_ROLE, attachment_o
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins import PortUse
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.ports import ports_check
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 
 EDITABLE: Final = (
     "name", "nf_type", "kind", "device", "lan_interface", "wan_interface",
@@ -45,13 +44,12 @@ def appliance_save(*, row: Appliance, fields: Mapping[str, Any], actor: Actor) -
     Raises:
         InvalidInputError: names the field.
     """
-    before = _edited(row) if row.pk else None
+    before = {name: getattr(row, name) for name in ("name", "nf_type", "kind")} if row.pk else {}
     users = deployments_using(row) if row.pk else []
-    for name, value in fields.items():
-        setattr(row, name, value)
+    with_fields(row, fields)
     row.nf_type, row.probe = row.nf_type or row.name.lower(), row.probe or _PROBES.get(row.kind, ("",))[0]
-    for name in ("name", "nf_type", "kind") if before and users else ():
-        if before and before[name] != getattr(row, name):
+    for name in before if users else ():
+        if before[name] != getattr(row, name):
             raise InvalidInputError(name, f"cannot be changed while the chain {users[0].chain.name} uses it")
     with validation_reported(row):
         fields_clean(row)
@@ -61,9 +59,6 @@ def appliance_save(*, row: Appliance, fields: Mapping[str, Any], actor: Actor) -
         row.save(update_fields=EDITABLE if before else None)
     if before and before["nf_type"] != row.nf_type:
         _type_release(before["nf_type"])
-    if before != _edited(row):
-        action = f"chains.appliance_{'update' if before else 'create'}"
-        audit_record(actor=actor, action=action, subject=row.name, before=before, after=_edited(row))
     return row
 
 
@@ -80,15 +75,8 @@ def appliance_delete(*, row: Appliance, actor: Actor) -> None:
         raise InvalidInputError(
             "", f"{row.name} is used by the chain {users[0].chain.name}; take it out of that first"
         )
-    audit_record(
-        actor=actor, action="chains.appliance_delete", subject=row.name, before=_edited(row), after=None
-    )
     row.delete()
     _type_release(row.nf_type)
-
-
-def _edited(row: Appliance) -> dict[str, Any]:
-    return {name: row.device.name if name == "device" else getattr(row, name) for name in EDITABLE}
 
 
 def _check(row: Appliance) -> None:

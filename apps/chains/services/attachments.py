@@ -18,11 +18,16 @@ from nfvportal.common.checks import list_of, text_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.config_text import interface_of
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import Device, Interface, LinkKind
-from nfvportal.portal.inventory.services import Actor, entity_save, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import (
+    Actor,
+    entity_save,
+    fields_clean,
+    validation_reported,
+    with_fields,
+)
 from nfvportal.portal.inventory.site_networks import routed_networks
 
 EDITABLE: Final = (
@@ -71,10 +76,8 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
     """
     if point.pk and fields.get("device", point.device) != point.device:
         raise InvalidInputError("device", "cannot be changed; add another attachment point")
-    before = _edited(point) if point.pk else None
-    for name, value in fields.items():
-        setattr(point, name, value)
-    if before is None and "lan_interface" not in fields:
+    with_fields(point, fields)
+    if not point.pk and "lan_interface" not in fields:
         point.lan_interface = default_lan_interface(point.device, fields.get("mode", ""))
     if use := bridging_conflict(point):
         if fields.get("mode"):
@@ -82,7 +85,7 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
                 "mode", f"must be routed: {use.port} {use.purpose}, and must not be bridged"
             )
         point.mode, point.propagates_link_state = AttachmentMode.ROUTED, False
-    if before is None and point.mode == AttachmentMode.ROUTED and "wan_interface" not in fields:
+    if not point.pk and point.mode == AttachmentMode.ROUTED and "wan_interface" not in fields:
         point.wan_interface = ""
     prefixes = list_of("server_prefixes", point.server_prefixes, 0, SERVER_PREFIXES_MAX)
     point.server_prefixes = [prefix_parse("server_prefixes", prefix) for prefix in prefixes]
@@ -91,11 +94,8 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
     _check_appliances(point)
     with validation_reported(point):
         fields_clean(point)
-        point.save(update_fields=EDITABLE if before else None)
-        if before != _edited(point):
-            action = f"chains.attachment_{'update' if before else 'create'}"
-            audit_record(actor=actor, action=action, subject=str(point), before=before, after=_edited(point))
-            devices_mark([point.device_id])
+        point.save(update_fields=EDITABLE if point.pk else None)
+        devices_mark([point.device_id])
     return point
 
 
@@ -109,13 +109,6 @@ def attachment_delete(*, point: AttachmentPoint, actor: Actor) -> None:
     with transaction.atomic():
         _check_unused(point.device, [CLASSIFIER_ROLE])
         if point.pk:
-            audit_record(
-                actor=actor,
-                action="chains.attachment_delete",
-                subject=str(point),
-                before=_edited(point),
-                after=None,
-            )
             point.delete()
             devices_mark([point.device_id])
 
@@ -148,10 +141,6 @@ def _check_unused(device: Device, roles: Sequence[str]) -> None:
         raise InvalidInputError(
             "", f"{device.name} is used by {', '.join(sorted(users))}; undeploy these chains first"
         )
-
-
-def _edited(point: AttachmentPoint) -> dict[str, Any]:
-    return {name: getattr(point, name) for name in EDITABLE}
 
 
 def _check(point: AttachmentPoint) -> None:

@@ -18,7 +18,7 @@ from apps.chains.services.chains import Actor, name_of
 from nfvportal.common.checks import fields_of, object_of, text_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.inventory.services import with_fields
 
 Check = Callable[[NfType], None]
 FIELDS = ("slug", "title", "description", "profile", "service", "provenance", "implementation")
@@ -56,24 +56,14 @@ def nf_type_create(*, fields: Mapping[str, Any], actor: Actor) -> NfType:
     Raises:
         InvalidInputError: the slug is taken.
     """
-    with transaction.atomic():
-        try:
-            with transaction.atomic():
-                declaration = _declaration(fields.get("implementation", ""))
-                row = NfType(**fields, declaration=declaration, updated_by=name_of(actor))
-                row.profile = declared_profile(row) or row.profile
-                row.save(force_insert=True)
-        except IntegrityError as error:
-            raise InvalidInputError(
-                "slug", f"must be unique; type {fields['slug']} already exists"
-            ) from error
-        audit_record(
-            actor=actor,
-            action="chains.nf_type_create",
-            subject=row.slug,
-            before=None,
-            after=nf_type_edited(row),
-        )
+    try:
+        with transaction.atomic():
+            declaration = _declaration(fields.get("implementation", ""))
+            row = NfType(**fields, declaration=declaration, updated_by=name_of(actor))
+            row.profile = declared_profile(row) or row.profile
+            row.save(force_insert=True)
+    except IntegrityError as error:
+        raise InvalidInputError("slug", f"must be unique; type {fields['slug']} already exists") from error
     return row
 
 
@@ -99,8 +89,7 @@ def nf_type_update(
         if is_replaced and Appliance.objects.filter(nf_type=slug).exists():
             raise InvalidInputError("implementation", f"follows from the kind of the appliance {slug}")
         before = nf_type_edited(row)
-        for name, value in fields.items():
-            setattr(row, name, value)
+        with_fields(row, fields)
         row.declaration = _declaration(row.implementation)
         row.profile = declared_profile(row) or row.profile
         if nf_type_edited(row) == before:
@@ -108,13 +97,6 @@ def nf_type_update(
         row.version += 1
         row.updated_by = name_of(actor)
         row.save(update_fields=[*fields, "profile", "declaration", "version", "updated_by", "updated_at"])
-        audit_record(
-            actor=actor,
-            action="chains.nf_type_update",
-            subject=slug,
-            before=before,
-            after=nf_type_edited(row),
-        )
     return row
 
 
@@ -145,9 +127,7 @@ def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> No
         )
         if users:
             raise InvalidInputError("", f"{slug} is used by {', '.join(users[:5])}; edit those chains first")
-        before = nf_type_edited(row)
         row.delete()
-        audit_record(actor=actor, action="chains.nf_type_delete", subject=slug, before=before, after=None)
 
 
 def profiles_follow(rows: Iterable[NfType]) -> None:
@@ -201,5 +181,5 @@ def _locked(slug: str) -> NfType:
 
 
 def nf_type_edited(row: NfType) -> dict[str, Any]:
-    """Return the fields that people edit, for audit and comparison."""
+    """Return the fields that people edit."""
     return {name: getattr(row, name) for name in FIELDS}

@@ -18,10 +18,9 @@ from apps.chains.specs import SERVER_ROLE
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.interfaces.contract import StateConflictError
 from nfvportal.portal.inventory.desired_states import roles_mark
-from nfvportal.portal.inventory.services import fields_clean, validation_reported
+from nfvportal.portal.inventory.services import fields_clean, validation_reported, with_fields
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.services import job_start
 from nfvportal.portal.notices.webhooks import webhook_check
@@ -57,7 +56,7 @@ def rule_set_save(*, row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> R
             webhook_check(fields["url"])
         fields = {**fields, "fetched_at": None, "error": "", "validators": {}}
         alarms_clear_where(about=key_of(row))
-    _save(row, fields, RULE_SET_FIELDS, "rule_set", actor)
+    _save(row, fields)
     return row
 
 
@@ -70,7 +69,7 @@ def rule_set_delete(*, row: RuleSet, actor: Actor) -> None:
             "", f"{row.name} is used by {', '.join(users[:5])}; edit and deploy those first"
         )
     alarms_clear_where(about=key_of(row))
-    _delete(row, RULE_SET_FIELDS, "rule_set", actor)
+    row.delete()
 
 
 def rule_set_upload(*, row: RuleSet, data: bytes, source: str, user: User) -> Job:
@@ -126,7 +125,7 @@ def override_save(*, row: SignatureOverride, fields: Mapping[str, Any], actor: A
         raise InvalidInputError("chain", "must be the name of a chain, or * for all chains")
     if other := SignatureOverride.objects.filter(sid=sid, chain=chain).exclude(pk=row.pk).first():
         raise InvalidInputError("sid", f"{other} already has an override")
-    _save(row, fields, OVERRIDE_FIELDS, "signature_override", actor)
+    _save(row, fields)
     roles_mark(SERVER_ROLE)
     return row
 
@@ -135,32 +134,11 @@ def override_save(*, row: SignatureOverride, fields: Mapping[str, Any], actor: A
 @transaction.atomic
 def override_delete(*, row: SignatureOverride, actor: Actor) -> None:
     """Give a signature its rule's action again."""
-    _delete(row, OVERRIDE_FIELDS, "signature_override", actor)
+    row.delete()
     roles_mark(SERVER_ROLE)
 
 
-def _audited(row: RuleSet | SignatureOverride, names: tuple[str, ...]) -> dict[str, Any]:
-    return {name: host_of(getattr(row, name)) if name == "url" else getattr(row, name) for name in names}
-
-
-def _save(
-    row: RuleSet | SignatureOverride,
-    fields: Mapping[str, Any],
-    names: tuple[str, ...],
-    kind: str,
-    actor: Actor,
-) -> None:
-    before = _audited(row, names) if row.pk else None
-    for name, value in fields.items():
-        setattr(row, name, value)
+def _save(row: RuleSet | SignatureOverride, fields: Mapping[str, Any]) -> None:
     with validation_reported(row):
-        fields_clean(row)
-        row.save(update_fields=list(fields) if before else None)
-    action = f"chains.{kind}_{'update' if before else 'create'}"
-    audit_record(actor=actor, action=action, subject=str(row), before=before, after=_audited(row, names))
-
-
-def _delete(row: RuleSet | SignatureOverride, names: tuple[str, ...], kind: str, actor: Actor) -> None:
-    before = _audited(row, names)
-    audit_record(actor=actor, action=f"chains.{kind}_delete", subject=str(row), before=before, after=None)
-    row.delete()
+        fields_clean(with_fields(row, fields))
+        row.save(update_fields=list(fields) if row.pk else None)

@@ -47,6 +47,7 @@ class Deployments(Section):
     """Clusters that the portal runs on devices."""
 
     serializer = DeploymentConfigSerializer
+    audit = "cluster.deployment"
     key_lookup = "cluster__name"
     unordered = ("offloads", "automatic_repairs")
     covers = ("cluster.DeploymentMember",)
@@ -105,11 +106,16 @@ class Deployments(Section):
         """Return its page."""
         return f"/cluster/deployments/{row.pk}/"
 
+    def audit_subject(self, row: Deployment) -> str:
+        """Return the cluster's name."""
+        return row.name
+
 
 class Clients(Section):
     """Clients of deployed clusters."""
 
     serializer = ClusterClientSerializer
+    audit = "cluster.client"
     key = ("cluster", "name")
     key_lookup = "deployment__cluster__name"
     reads = Role.VIEWER

@@ -54,9 +54,6 @@ def client_issue(
         name=name, prefix=prefix, is_read_only=is_read_only, allows_nfs=allows_nfs, secrets=credentials
     )
     deployment_publish(deployment)
-    audit_record(
-        actor=actor, action="cluster.client_create", subject=str(client), before=None, after=_fields(client)
-    )
     return client
 
 
@@ -72,14 +69,10 @@ def client_update(*, client: DeploymentClient, fields: Mapping[str, Any], actor:
         if name != "allows_nfs" and value != getattr(client, name):
             field = "cluster" if name == "deployment" else name
             raise InvalidInputError(field, "cannot be changed: add a client with another name")
-    before = _fields(client)
-    client.allows_nfs = fields.get("allows_nfs", client.allows_nfs)
-    if (after := _fields(client)) != before:
+    if fields.get("allows_nfs", client.allows_nfs) != client.allows_nfs:
+        client.allows_nfs = fields["allows_nfs"]
         client.save(update_fields=["allows_nfs"])
         deployment_publish(deployment_lock(client.deployment))
-        audit_record(
-            actor=actor, action="cluster.client_update", subject=str(client), before=before, after=after
-        )
     return client
 
 
@@ -91,9 +84,6 @@ def client_revoke(*, client: DeploymentClient, actor: Actor) -> None:
     for certificate in (one["client_certificate"] for one in credentials_of(client)):
         deployment.revocations = authority_of(deployment).revocation_list(deployment.revocations, certificate)
         deployment.save(update_fields=["revocations"])
-    audit_record(
-        actor=actor, action="cluster.client_delete", subject=str(client), before=_fields(client), after=None
-    )
     client.delete()
     deployment_publish(deployment)
 
@@ -114,7 +104,3 @@ def connection_download(*, client: DeploymentClient, actor: Actor) -> dict[str, 
     """Return a client's connection file, with an audit entry."""
     audit_record(actor=actor, action="cluster.client_download", subject=str(client), before=None, after=None)
     return connection_of(client)
-
-
-def _fields(client: DeploymentClient) -> dict[str, Any]:
-    return {"prefix": client.prefix, "is_read_only": client.is_read_only, "allows_nfs": client.allows_nfs}

@@ -18,7 +18,6 @@ from apps.cluster.specs.deployments import SERVER_ROLE, deployment_list, deploym
 from nfvportal.common.checks import choice_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.held import held_check
 from nfvportal.portal.inventory.models import Device
@@ -90,7 +89,6 @@ def deployment_create(
         member_add(deployment, device, address, device.name, actor)
     switch_assign(deployment, switch, actor)
     deployment_publish(deployment)
-    _audit("create", deployment, None, _fields(deployment), actor)
     return deployment
 
 
@@ -103,9 +101,8 @@ def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], acto
         InvalidInputError: names the field.
     """
     deployment = deployment_lock(deployment)
-    before = _fields(deployment)
     for name in FIXED:
-        if fields.get(name, before[name]) != before[name]:
+        if name in fields and fields[name] != getattr(deployment, name):
             raise InvalidInputError(name, "cannot be changed after deployment")
     for name in fields.keys() & SETTINGS:
         setattr(deployment, name, fields[name])
@@ -119,7 +116,6 @@ def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], acto
     if "members" in fields:
         _members_set(deployment, fields["members"], None, actor)
     switch_assign(deployment, fields.get("switch", deployment.switch), actor)
-    _audit("update", deployment, before, _fields(deployment), actor)
     return deployment_list().get(pk=deployment.pk)
 
 
@@ -134,11 +130,10 @@ def member_replace(
         InvalidInputError: names the field.
     """
     deployment = deployment_lock(deployment)
-    before, devices = _fields(deployment), [row.device for row in deployment.members.all()]
+    devices = [row.device for row in deployment.members.all()]
     choice_of("member", member.name, (one.name for one in devices))
     others = [{"device": one} for one in devices if one != member]
     _members_set(deployment, [*others, {"device": device, "address": address}], member, actor)
-    _audit("update", deployment, before, _fields(deployment), actor)
     return deployment_list().get(pk=deployment.pk)
 
 
@@ -156,7 +151,6 @@ def deployment_delete(*, deployment: Deployment, actor: Actor) -> None:
         raise InvalidInputError(
             "is_protected", f"must be set to false before {deployment.name} can be deleted"
         )
-    _audit("delete", deployment, _fields(deployment), None, actor)
     devices_mark([deployment.switch_id, *(member.device_id for member in deployment.members.all())])
     deployment.delete()
     cluster_delete(cluster=deployment.cluster, actor=actor)
@@ -282,21 +276,3 @@ def _port_user(devices: Collection[Device], port: int) -> DeploymentMember | Non
 
 def _endpoints(addresses: Mapping[Device, str], port: int) -> list[str]:
     return sorted(f"https://{address}:{port}" for address in addresses.values())
-
-
-def _fields(deployment: Deployment) -> dict[str, Any]:
-    fields = {name: getattr(deployment, name) for name in (*FIXED, *SETTINGS, "tries_writes")}
-    members = dict(deployment.members.values_list("name", "address"))
-    return {**fields, "members": members, "switch": deployment.switch.name if deployment.switch else None}
-
-
-def _audit(
-    verb: str,
-    deployment: Deployment,
-    before: dict[str, Any] | None,
-    after: dict[str, Any] | None,
-    actor: Actor,
-) -> None:
-    if before != after:
-        action = f"cluster.deployment_{verb}"
-        audit_record(actor=actor, action=action, subject=deployment.name, before=before, after=after)

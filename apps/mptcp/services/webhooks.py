@@ -7,7 +7,6 @@ takes the batch; with anything else, or none in time, it is sent again after a p
 import secrets
 from typing import Final
 
-from django.db import transaction
 from django.db.models import Q, QuerySet
 from django.utils import timezone
 
@@ -16,10 +15,8 @@ from apps.mptcp.selectors import change_data, change_list
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.sealing import seal, unseal
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.services import Actor
 from nfvportal.portal.jobs.each import for_each
-from nfvportal.portal.notices.addresses import origin_of
 from nfvportal.portal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
 from nfvportal.portal.web.live.publish import encode
 
@@ -60,15 +57,7 @@ def subscription_create(
         created_by=user if isinstance(user, str) else user.get_username() if user else "",
     )
     row.name = name or row.name
-    with transaction.atomic():
-        row.save(force_insert=True)
-        audit_record(
-            actor=user,
-            action="mptcp.subscription_create",
-            subject=origin_of(url),
-            before=None,
-            after={"kinds": kinds},
-        )
+    row.save(force_insert=True)
     return row, secret
 
 
@@ -83,19 +72,10 @@ def subscription_update(*, row: Subscription, url: str, kinds: list[str], secret
         InvalidInputError: a field breaks its limit.
     """
     _check(url, kinds)
-    before = {"url": origin_of(row.url), "kinds": row.kinds}
     sealed = {"secret_sealed": seal(secret)} if secret else {}
-    with transaction.atomic():
-        Subscription.objects.filter(pk=row.pk).update(
-            url=url, kinds=kinds, **sealed, is_active=True, failure_count=0
-        )
-        audit_record(
-            actor=user,
-            action="mptcp.subscription_update",
-            subject=origin_of(url),
-            before=before,
-            after={"url": origin_of(url), "kinds": kinds, "has_new_secret": bool(secret)},
-        )
+    Subscription.objects.filter(pk=row.pk).update(
+        url=url, kinds=kinds, **sealed, is_active=True, failure_count=0
+    )
 
 
 def _check(url: str, kinds: list[str]) -> None:
@@ -107,15 +87,7 @@ def _check(url: str, kinds: list[str]) -> None:
 @recorded("row")
 def subscription_delete(*, row: Subscription, user: Actor) -> None:
     """Remove a subscription."""
-    with transaction.atomic():
-        audit_record(
-            actor=user,
-            action="mptcp.subscription_delete",
-            subject=origin_of(row.url),
-            before={"id": row.pk},
-            after=None,
-        )
-        row.delete()
+    row.delete()
 
 
 def changes_deliver() -> int:

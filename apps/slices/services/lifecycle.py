@@ -101,8 +101,6 @@ def slice_save(
             _publish(row, "slices.admitted", ", ".join(path_names(plan)))
             _adopt(row, request, plan)
     _store(row)
-    verb = "slices.slice_update" if before else "slices.slice_create"
-    audit_record(actor=actor, action=verb, subject=row.name, before=before, after=request)
     return row
 
 
@@ -114,7 +112,6 @@ def slice_delete(row: Slice, actor: AnyUser | None) -> None:
     row = _current(row)
     plan_enforce(row, _built(row), None)
     alarms_clear_where(about=f"slice:{row.pk}")
-    audit_record(actor=actor, action="slices.slice_delete", subject=row.name, before=row.request, after=None)
     _publish(row, "slices.deleted")
     row.delete()
 

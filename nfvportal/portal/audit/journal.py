@@ -1,7 +1,7 @@
-"""How services take part in the list of changes.
+"""How services take part in the list of changes and the audit log.
 
 A service names the rows that it is about to write. When the outermost ``journal`` block ends, their configuration
-sections tell what has changed, and that is stored as one change set in the same transaction.
+sections tell what has changed, and that is stored as one change set and as audit entries, in the same transaction.
 """
 
 import inspect
@@ -65,7 +65,7 @@ def recorded(
 ) -> Callable[[Callable[P, T]], Callable[P, T]]:
     """Decorate a service with an argument ``actor`` or ``user``. A row that it returns may be a new one.
 
-    What the portal or an agent does by itself is not recorded.
+    What the portal or an agent does by itself is audited, but not listed as a change.
 
     Args:
         rows: the argument that holds the row, or a function of all arguments that finds the rows.
@@ -78,11 +78,8 @@ def recorded(
         @wraps(service)
         def run(*args: P.args, **kwargs: P.kwargs) -> T:
             given, outer = signature.bind(*args, **kwargs).arguments, _recorder.get()
-            actor = _name_of(given.get("actor", given.get("user")))
-            if not (actor or (outer and outer.via)) or actor.startswith("agent of "):
-                return service(*args, **kwargs)
             with nullcontext(outer) if outer else journal() as recorder:
-                recorder.actor = recorder.actor or actor
+                recorder.actor = recorder.actor or _name_of(given.get("actor", given.get("user")))
                 recorder.watch(rows(**given) if callable(rows) else [given.get(rows)], deletes=deletes)
                 result = service(*args, **kwargs)
                 recorder.add(

@@ -14,6 +14,7 @@ class Rules(Section):
     """Automation rules: when an event matches, run an action."""
 
     serializer = AutomationRuleSerializer
+    audit = "automation.rule"
     takes_plain_secrets = True
     unordered = ("group_by",)
     reads, writes = Role.VIEWER, Role.OPERATOR

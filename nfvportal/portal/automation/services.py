@@ -12,7 +12,6 @@ from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.automation.models import Rule
 from nfvportal.portal.automation.secrets import arguments_with_secrets, shown_arguments
 from nfvportal.portal.automation.validation import check_placeholders, rule_validate
@@ -21,6 +20,7 @@ from nfvportal.portal.interfaces.catalogue import check_permission, is_provided
 from nfvportal.portal.interfaces.contract import Caller
 from nfvportal.portal.interfaces.services import announce_change
 from nfvportal.portal.inventory.seeds import seed_once
+from nfvportal.portal.inventory.services import with_fields
 
 EDITABLE: Final = (
     "name", "description", "is_enabled", "event", "conditions", "group_by", "min_events", "within_s", "action",
@@ -45,8 +45,7 @@ def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
             **fields,
             "arguments": arguments_with_secrets(fields.get("action", rule.action), given, rule),
         }
-    for name, value in fields.items():
-        setattr(rule, name, value)
+    with_fields(rule, fields)
     if before is None or _definition(rule) != {**before, "is_enabled": False}:
         rule_validate(rule)
         check_placeholders(rule)
@@ -57,7 +56,7 @@ def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
         rule.save(force_update=before is not None)
     except IntegrityError as error:
         raise InvalidInputError("name", "a rule with this name already exists") from error
-    _record("update" if before else "create", rule, actor, before, _definition(rule))
+    _publish(rule)
     return rule
 
 
@@ -66,7 +65,7 @@ def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
 def rule_delete(*, rule: Rule, actor: AnyUser) -> None:
     """Delete a rule. Its history stays, and undos that it scheduled still happen."""
     _check_actor(rule, actor)
-    _record("delete", rule, actor, _definition(rule), None)
+    _publish(rule)
     rule.delete()
 
 
@@ -99,12 +98,6 @@ def _definition(rule: Rule) -> dict[str, Any]:
     return {name: getattr(rule, name) for name in EDITABLE}
 
 
-def _record(
-    verb: str, rule: Rule, actor: AnyUser, before: dict[str, Any] | None, after: dict[str, Any] | None
-) -> None:
-    before, after = (
-        one and one | {"arguments": shown_arguments(one["arguments"])} for one in (before, after)
-    )
-    audit_record(actor=actor, action=f"automation.rule_{verb}", subject=rule.name, before=before, after=after)
+def _publish(rule: Rule) -> None:
     alarms_clear_where(about=f"automation_rule:{rule.pk}")
     announce_change()

@@ -61,6 +61,7 @@ class Sites(InventorySection):
     """Sites: the locations of devices."""
 
     serializer = SiteSerializer
+    audit = "inventory.site"
     site_paths = ("pk",)
     bulk_path = "pk"
     individual = ("title", "latitude", "longitude")
@@ -77,6 +78,7 @@ class Devices(InventorySection):
     """Devices and their agent roles."""
 
     serializer = DeviceSerializer
+    audit = "inventory.device"
     site_paths = ("site",)
     steps = (
         Step("Device", ["name", "site", "kind", "note"]),
@@ -106,6 +108,7 @@ class Interfaces(InventorySection):
     """Network interfaces, identified by device and name."""
 
     serializer = InterfaceSerializer
+    audit = "inventory.interface"
     key = ("device", "name")
     key_lookup = "device__name"
     site_paths = ("device__site",)
@@ -131,6 +134,7 @@ class Links(InventorySection):
     """Links between two interfaces, each written as device:interface."""
 
     serializer = LinkSerializer
+    audit = "inventory.link"
     site_paths = ("a__device__site", "b__device__site")
     fixed = ("name",)
     labels = {"a": "First interface", "b": "Second interface", "cost_per_gb": "Cost per GB"}

@@ -10,6 +10,7 @@ from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.inventory.selectors import site_list, site_tags
+from nfvportal.portal.inventory.services import with_fields
 from nfvportal.portal.notices.api.serializers import (
     LogServerSerializer,
     RecipientSerializer,
@@ -26,6 +27,7 @@ class Recipients(Section):
     """Recipients of alarm notifications."""
 
     serializer = RecipientSerializer
+    audit = "notices.recipient"
     secrets = ("address", "secret")
     unordered = ("sites",)
     manual = "notifications.md"
@@ -46,13 +48,16 @@ class Recipients(Section):
         data = {**super().represent(row), "address": row.address, "secret": row.secret}
         return {name: data[name] for name in self.fields}
 
+    def audit_values(self, row: Recipient) -> Data:
+        """Show the part of the address that is no secret."""
+        return {"service": row.service, "address_shown": row.address_shown}
+
     def save(self, row: Recipient | None, fields: Data) -> Recipient:
         """Create or update a recipient."""
         recipient, values = row or Recipient(), dict(fields)
         given = {name: values.pop(name, "") for name in self.secrets}
         sites = values.pop("sites", None)
-        for name, value in values.items():
-            setattr(recipient, name, value)
+        with_fields(recipient, values)
         # Checking an address starts a process, so an unchanged one is left out.
         address_set(
             recipient, **{name: "" if new == getattr(recipient, name) else new for name, new in given.items()}
@@ -75,6 +80,7 @@ class MaintenanceWindows(Section):
     """Maintenance windows, identified by reason, start, and site or tag."""
 
     serializer = SilenceSerializer
+    audit = "notices.silence"
     key = ("reason", "site", "starts_at", "tag")
     reads, writes = Role.VIEWER, Role.OPERATOR
     site_paths = ("site",)
@@ -92,10 +98,7 @@ class MaintenanceWindows(Section):
 
     def save(self, row: Silence | None, fields: Data) -> Silence:
         """Create or update a maintenance window."""
-        silence = row or Silence()
-        for name, value in fields.items():
-            setattr(silence, name, value)
-        return silence_save(silence=silence, actor=self.actor)
+        return silence_save(silence=with_fields(row or Silence(), fields), actor=self.actor)
 
     def delete(self, row: Silence) -> None:
         """Delete a maintenance window."""
@@ -144,6 +147,7 @@ class LogServers(Section):
     """The syslog server that takes drops, alerts, audit entries and events, and the IPFIX collector."""
 
     serializer = LogServerSerializer
+    audit = "notices.log_server"
     manual = "logs.md"
     loses = "undelivered records"
 

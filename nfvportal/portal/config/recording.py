@@ -1,18 +1,24 @@
-"""Turns the rows that a transaction has written into a change set. Services reach it through ``audit.journal``."""
+"""Turns the rows that a transaction has written into change records and audit entries, from one comparison.
+
+Services reach it through ``audit.journal``.
+"""
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from functools import cache
+from itertools import islice
 from pkgutil import resolve_name
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from django.db.models import CASCADE, SET_NULL, Model
 from django.utils import timezone
 
 from nfvportal.plugins.registry import registry
+from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.audit.services import audit_entry
 from nfvportal.portal.base.bulk_sql import rows_insert
 from nfvportal.portal.config.entries import key_of
-from nfvportal.portal.config.masks import snapshot
+from nfvportal.portal.config.masks import masks_replaced, snapshot
 from nfvportal.portal.config.models import ChangeRecord, ChangeSet
 from nfvportal.portal.config.section import Data, Section, SystemActor, section_named
 from nfvportal.portal.inventory.bulk import batches
@@ -21,6 +27,29 @@ from nfvportal.portal.notices.words import names_line
 
 # Up to here, a number without a unit was probably meant as Mbit/s.
 IMPLAUSIBLE_BPS: Final = 10_000
+
+
+class _State(NamedTuple):
+    """An object at one moment: its ``snapshot`` with the masks in it, and what the audit log shows of it."""
+
+    data: Data
+    masks: Collection[str] = ()
+    subject: str = ""
+    audited: Data | None = None
+
+
+class _Difference(NamedTuple):
+    section: Section
+    pk: Any
+    before: _State
+    after: _State
+
+    @property
+    def action(self) -> str:
+        return "delete" if not self.after.data else "update" if self.before.data else "create"
+
+
+_ABSENT: Final = _State({})
 
 
 class Recorder:
@@ -40,17 +69,22 @@ class Recorder:
         self.without_dependents: set[Model] = set()
         self._at = timezone.now()
         self._section = cache(lambda name: section_named(name, SystemActor("")))
-        # By section and primary key. An object that did not exist has no fields.
-        self._before: defaultdict[str, dict[Any, Data]] = defaultdict(dict)
+        # By section and primary key.
+        self._before: defaultdict[str, dict[Any, _State]] = defaultdict(dict)
         self._sites: defaultdict[tuple[str, Any], set[int]] = defaultdict(set)
+
+    @property
+    def is_listed(self) -> bool:
+        """Whether the changes belong in the list: not those that the portal or an agent makes by itself."""
+        return bool(self.via or self.change_set or (self.actor and not self.actor.startswith("agent of ")))
 
     def watch(self, rows: Iterable[object], *, deletes: bool = False) -> None:
         """Note the stored state of rows of one model, which are about to be written."""
         stored = [row for row in rows if isinstance(row, Model) and row.pk is not None]
-        for name in _sections_of(type(stored[0])) if stored else ():
+        for name in self._sections_of(type(stored[0])) if stored else ():
             if pks := {row.pk for row in stored} - self._before[name].keys():
                 self.remember(name, self._section(name).rows().filter(pk__in=pks))
-                self._before[name] |= {pk: {} for pk in pks - self._before[name].keys()}
+                self._before[name] |= dict.fromkeys(pks - self._before[name].keys(), _ABSENT)
         if deletes and (doomed := set(stored) - self.without_dependents):
             self.without_dependents |= doomed
             self._watch_dependents(type(stored[0]), [row.pk for row in doomed])
@@ -58,18 +92,18 @@ class Recorder:
     def remember(self, name: str, rows: Iterable[Any]) -> None:
         """Do what ``watch`` does, for rows that have just been read with ``Section.rows``."""
         found = {
-            row.pk: snapshot(self._section(name), row) for row in rows if row.pk not in self._before[name]
+            row.pk: _state_of(self._section(name), row) for row in rows if row.pk not in self._before[name]
         }
         self._before[name] |= found
         self._note_sites(name, found.keys())
 
     def add(self, rows: Iterable[object]) -> None:
         """Note rows that have been written. Those that were not watched are new."""
-        sections_of = cache(_sections_of)
+        sections_of = cache(self._sections_of)
         for row in rows:
             if isinstance(row, Model) and row.pk is not None:
                 for name in sections_of(type(row)):
-                    self._before[name].setdefault(row.pk, {})
+                    self._before[name].setdefault(row.pk, _ABSENT)
 
     def revoked(self, device: Any) -> None:
         """Note that a device's token has been replaced."""
@@ -77,12 +111,17 @@ class Recorder:
         self.records.append(ChangeRecord(**place, key=[device.name], action="revoke"))
 
     def finish(self, request_via: str) -> None:
-        """Store the change set, if anything has changed."""
-        for name in registry().config_sections:
-            if self._before.get(name):
-                self.records += self._compared(self._section(name))
-        if not self.records:
-            return
+        """Store the audit entries and the change set, if anything has changed."""
+        names = filter(self._before.get, registry().config_sections)
+        differences = [each for name in names for each in self._compared(self._section(name))]
+        for batch in batches(differences):
+            rows_insert([self._audit_entry(each) for each in batch if each.section.audit])
+        if self.is_listed:
+            self.records += map(self._record, differences)
+        if self.records:
+            self._change_set_store(request_via)
+
+    def _change_set_store(self, request_via: str) -> None:
         via = (self.via or request_via or "job")[:100]
         row = self.change_set or ChangeSet(
             at=self._at, actor=self.actor[:150], via=via, title=self.title[:200]
@@ -101,25 +140,42 @@ class Recorder:
         for target in registry().config_sections.values():
             self.warnings += resolve_name(target).review(self.records)
 
-    def _compared(self, section: Section) -> Iterator[ChangeRecord]:
-        name, watched = section.name, self._before[section.name]
-        now = {row.pk: snapshot(section, row) for row in section.rows().filter(pk__in=watched)}
-        changed = [pk for pk, before in watched.items() if before != now.get(pk, {})]
-        self._note_sites(name, now.keys() & changed)
-        for pk in changed:
-            before, after = watched[pk], now.get(pk, {})
-            action, key = (
-                "delete" if not after else "update" if before else "create",
-                key_of(section, after or before),
-            )
-            if action == "update":
-                fields = [each for each in before | after if before.get(each) != after.get(each)]
-                before, after = ({each: data.get(each) for each in fields} for data in (before, after))
-            place = {"section": name, "object_id": str(pk), "site_ids": sorted(self._sites[name, pk])}
-            yield ChangeRecord(**place, key=list(key), action=action, before=before, after=after)
+    def _compared(self, section: Section) -> list[_Difference]:
+        watched = self._before[section.name]
+        now = {row.pk: _state_of(section, row) for row in section.rows().filter(pk__in=watched)}
+        changed = [pk for pk, before in watched.items() if before.data != now.get(pk, _ABSENT).data]
+        self._note_sites(section.name, now.keys() & changed)
+        return [_Difference(section, pk, watched[pk], now.get(pk, _ABSENT)) for pk in changed]
+
+    def _record(self, change: _Difference) -> ChangeRecord:
+        name, before, after = change.section.name, change.before.data, change.after.data
+        key = key_of(change.section, after or before)
+        if change.action == "update":
+            fields = [each for each in before | after if before.get(each) != after.get(each)]
+            before, after = ({each: data.get(each) for each in fields} for data in (before, after))
+        place = {
+            "section": name,
+            "object_id": str(change.pk),
+            "site_ids": sorted(self._sites[name, change.pk]),
+        }
+        return ChangeRecord(**place, key=list(key), action=change.action, before=before, after=after)
+
+    def _audit_entry(self, change: _Difference) -> AuditEntry:
+        before, after = change.before, change.after
+        values = after.audited
+        if values and set(after.masks).difference(before.masks):
+            values = values | {"has_new_secret": True}
+        action = f"{change.section.audit}_{change.action}"
+        return audit_entry(self.actor, action, after.subject or before.subject, before.audited, values)
+
+    def _sections_of(self, model: type[Model]) -> list[str]:
+        """The first one has the audit entries, so a process that only serves agents need not import the later ones."""
+        sections = registry().config_sections.items()
+        names = (name for name, target in sections if _model_of(name, target) is model)
+        return list(names if self.is_listed else islice(names, 1))
 
     def _note_sites(self, name: str, pks: Collection[Any]) -> None:
-        for pk, site_id in self._section(name).sites_of(pks):
+        for pk, site_id in self._section(name).sites_of(pks) if self.is_listed else ():
             self._sites[name, pk].add(site_id)
 
     def _watch_dependents(self, model: type[Model], pks: Collection[Any]) -> None:
@@ -138,8 +194,11 @@ def _model_of(name: str, target: str) -> type[Model]:
     return model
 
 
-def _sections_of(model: type[Model]) -> list[str]:
-    return [name for name, target in registry().config_sections.items() if _model_of(name, target) is model]
+def _state_of(section: Section, row: Any) -> _State:
+    secrets: Data = {}
+    data = snapshot(section, row, secrets)
+    audited = (masks_replaced(data) if secrets else data) | section.audit_values(row)
+    return _State(data, tuple(secrets), section.audit_subject(row), audited)
 
 
 def _rate_warnings(records: Iterable[ChangeRecord]) -> Iterator[str]:

@@ -70,6 +70,8 @@ class Section:
 
     Attributes:
         serializer: the REST serializer. Its writable fields are the fields of the section.
+        audit: how its audit actions begin: ``wan.pair`` gives ``wan.pair_create``, ``_update`` and ``_delete``.
+            Without it, the services write their own entries.
         key: the fields that identify an object.
         key_lookup: the ORM lookup of the first key field, if it is not the field's name.
         secrets: the fields that hold secrets; override ``is_secret`` for nested ones.
@@ -107,6 +109,7 @@ class Section:
     """
 
     serializer: ClassVar[type[serializers.Serializer[Any]]]
+    audit: ClassVar[str] = ""
     key: ClassVar[tuple[str, ...]] = ("name",)
     key_lookup: ClassVar[str] = ""
     secrets: ClassVar[tuple[str, ...]] = ()
@@ -151,7 +154,7 @@ class Section:
         raise NotImplementedError
 
     def save(self, row: Any | None, fields: Any) -> Model:
-        """Create (``row`` is ``None``) or update an object from the result of ``validate``, with an audit entry.
+        """Create (``row`` is ``None``) or update an object from the result of ``validate``.
 
         Raises:
             InvalidInputError: names the field, e.g. ``virtual_subnets[0].prefix``.
@@ -163,7 +166,7 @@ class Section:
         return self.save(row, fields)
 
     def delete(self, row: Any) -> None:
-        """Delete an object, with an audit entry.
+        """Delete an object.
 
         Raises:
             InvalidInputError: it cannot be deleted now.
@@ -182,6 +185,14 @@ class Section:
         """Return an object as plain data, without a query. Secrets are in clear; the engine hides them."""
         data = self._serializer.to_representation(row)
         return {name: data[name] for name in self.fields if name in data}
+
+    def audit_subject(self, row: Any) -> str:
+        """Return the name of an object in the audit log, without a query."""
+        return str(row)
+
+    def audit_values(self, row: Any) -> Data:
+        """Return what the audit log shows besides the fields of ``represent``, or in their place."""
+        return {}
 
     def expand(self, row: Any | None, data: Data) -> Data:
         """Return an object of the document with its short forms written out; ``row`` is the stored one, if any.

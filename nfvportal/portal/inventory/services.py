@@ -5,6 +5,7 @@ import re
 import secrets
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import chain
 from operator import attrgetter
 from pkgutil import resolve_name
 from typing import Any, TypeVar
@@ -21,8 +22,8 @@ from nfvportal.plugins import PortUse
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import journal, recorded
-from nfvportal.portal.audit.services import AuditedChange, audit_record, changes_audit
-from nfvportal.portal.base.bulk_sql import rows_insert
+from nfvportal.portal.audit.services import audit_record
+from nfvportal.portal.base.bulk_sql import rows_insert, rows_update
 from nfvportal.portal.inventory.agent_messages import agent_tell
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.desired import SPECS
@@ -45,6 +46,7 @@ UNINSTALL_COMMAND = "sudo nfvportal-agent uninstall"
 _UNSTORABLE = re.compile("[\x00\ud800-\udfff]")
 Actor = AbstractBaseUser | AnonymousUser | str | None
 Entity = TypeVar("Entity", Site, Device, Interface, Link)
+Row = TypeVar("Row", bound=models.Model)
 
 # What people edit, per table; everything else is the portal's own.
 EDITABLE: dict[type[models.Model], tuple[str, ...]] = {
@@ -75,15 +77,6 @@ _NAMED: dict[type[models.Model], tuple[str, ...]] = {
 }
 
 
-def editable_fields(entity: models.Model) -> dict[str, Any]:
-    """Return the fields people edit, as plain values for audit and comparison."""
-    fields: dict[str, Any] = {}
-    for name in EDITABLE[type(entity)]:
-        value = getattr(entity, name)
-        fields[name] = str(value) if isinstance(value, models.Model) else value
-    return fields
-
-
 def entity_save(*, entity: Entity, actor: Actor) -> Entity:
     """Create or change one site, device, interface or link; see ``entities_save``."""
     entities_save(entities=[entity], actor=actor)
@@ -100,6 +93,7 @@ def entities_save(*, entities: Sequence[Entity], actor: Actor) -> None:
     if not entities:
         return
     model = type(entities[0])
+    edited = attrgetter(*EDITABLE[model])
     for entity in entities:
         _check_text(entity)
     with validation_reported(*entities):
@@ -108,20 +102,17 @@ def entities_save(*, entities: Sequence[Entity], actor: Actor) -> None:
             fields_clean(entity)
             if stored:
                 _check_moved_uplink(entity, stored)
-                # Only what people edit: the rest may have changed since the entity was read, a rotated token above all.
-                entity.save(update_fields=EDITABLE[model])
-        rows_insert([entity for entity, stored in versions if not stored])
+        new = [entity for entity, stored in versions if not stored]
+        changed = [
+            (entity, stored) for entity, stored in versions if stored and edited(entity) != edited(stored)
+        ]
+        # Only what people edit: the rest may have changed since the entity was read, a rotated token above all.
+        rows_update([entity for entity, _ in changed], EDITABLE[model])
+        rows_insert(new)
         _check_tunnel_ports(versions)
-        changes = []
-        for entity, stored in versions:
-            before, after = editable_fields(stored) if stored else None, editable_fields(entity)
-            if before == after:
-                continue
-            changes.append(AuditedChange(f"inventory.{model._meta.model_name}", str(entity), before, after))
-            if stored:
-                _update_follow(entity, stored)
-            _affected_mark([entity, stored] if stored else [entity])
-        changes_audit(changes, actor)
+        for entity, stored in changed:
+            _update_follow(entity, stored)
+        _affected_mark([*new, *chain.from_iterable(changed)])
 
 
 def _stored(entities: Sequence[Entity]) -> list[Entity | None]:
@@ -215,11 +206,18 @@ def fields_save(*, entity: Entity, fields: Mapping[str, Any], actor: Actor) -> E
     return entity_save(entity=with_fields(entity, fields), actor=actor)
 
 
-def with_fields(entity: Entity, fields: Mapping[str, Any]) -> Entity:
-    """Give an entity values, and return it."""
+def with_fields(row: Row, fields: Mapping[str, Any], *, fixed: Iterable[str] = ()) -> Row:
+    """Give a row values, and return it.
+
+    Raises:
+        InvalidInputError: it is stored, and one of the ``fixed`` fields would change.
+    """
+    for name in fixed if row.pk else ():
+        if name in fields and fields[name] != getattr(row, name):
+            raise InvalidInputError(name, "cannot be changed")
     for name, value in fields.items():
-        setattr(entity, name, value)
-    return entity
+        setattr(row, name, value)
+    return row
 
 
 def _affected_mark(entities: Iterable[models.Model]) -> None:
@@ -287,7 +285,7 @@ def entity_delete(
     """
     kind = type(entity)._meta.model_name
     with transaction.atomic():
-        before, subject = editable_fields(entity), str(entity)
+        subject = str(entity)
         if users := ", ".join(without_others([entity])[:5]):
             words = f"{subject} is the only {kind} of {users}, and an empty selection means all"
             raise InvalidInputError("", f"{words}; select another there first, or delete that entry")
@@ -307,9 +305,6 @@ def entity_delete(
             raise InvalidInputError(
                 "", f"{subject} is still used by {users}; delete or change these first"
             ) from error
-        audit_record(
-            actor=actor, action=f"inventory.{kind}_delete", subject=subject, before=before, after=None
-        )
 
 
 def without_others(entities: Sequence[models.Model]) -> list[str]:

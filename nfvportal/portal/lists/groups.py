@@ -21,9 +21,8 @@ from nfvportal.common.inputs.values import quoted
 from nfvportal.plugins import GroupUse
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.desired_states import devices_mark
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 from nfvportal.portal.lists.models import RuleGroup
 
 FIELDS: Final = ("name", "kind", "entries")
@@ -75,23 +74,19 @@ def group_save(*, row: RuleGroup, fields: Mapping[str, Any], actor: Actor) -> Ru
         InvalidInputError: names the field.
     """
     with validation_reported(row):
-        before, former = _audited(row) if row.pk else None, row.reference
+        former = row.reference
         uses = _uses_of(former) if row.pk else []
-        for name, value in fields.items():
-            setattr(row, name, value)
-        _clean(row)
+        _clean(with_fields(row, fields))
         if uses and row.reference != former:
             field = "name" if former.startswith(row.kind) else "kind"
             raise InvalidInputError(field, f"cannot be changed while {uses[0].title} uses the group")
-        row.save(update_fields=FIELDS if before else None)
+        row.save(update_fields=FIELDS if row.pk else None)
         for use in uses:
             try:
                 use.check()
             except InvalidInputError as error:
                 raise InvalidInputError("entries", f"for {use.title}: {error.limit}") from error
         devices_mark({pk for use in uses for pk in use.device_ids})
-        action = "lists.group_update" if before else "lists.group_create"
-        audit_record(actor=actor, action=action, subject=row.name, before=before, after=_audited(row))
     return row
 
 
@@ -101,7 +96,6 @@ def group_delete(*, row: RuleGroup, actor: Actor) -> None:
     """Delete a group. Raises ``InvalidInputError`` if it is in use."""
     if titles := [use.title for use in _uses_of(row.reference)]:
         raise InvalidInputError("", f"{row.name} is used by {', '.join(titles[:5])}")
-    audit_record(actor=actor, action="lists.group_delete", subject=row.name, before=_audited(row), after=None)
     row.delete()
 
 
@@ -129,8 +123,3 @@ def _entries(kind: str, line: object) -> list[str]:
         last = members.pop() if members else ""
         members.append(f"{last} # {text_of('entries', words, MAX_COMMENT)}".strip())
     return members
-
-
-def _audited(row: RuleGroup) -> dict[str, Any]:
-    """The change record has the entries; the audit log, which is never pruned, only their number."""
-    return {"name": row.name, "kind": row.kind, "entries": len(row.members)}

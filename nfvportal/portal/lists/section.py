@@ -10,7 +10,7 @@ from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.lists.api.views import BlockListSerializer, RuleGroupSerializer
 from nfvportal.portal.lists.groups import group_delete, group_save
 from nfvportal.portal.lists.models import BlockList, RuleGroup
-from nfvportal.portal.lists.services import list_delete, list_save
+from nfvportal.portal.lists.services import host_of, list_delete, list_save
 from nfvportal.portal.web.pages.form_layout import Step
 from nfvportal.portal.web.pages.widgets import LinesField, ListField, TextField
 
@@ -21,6 +21,7 @@ class BlockLists(Section):
     """Lists of names for web filters, and of addresses for zone rules. Uploaded files are not configuration."""
 
     serializer = BlockListSerializer
+    audit = "lists.list"
     unrecorded = ("url",)
     unordered = ("countries",)
     manual = "lists.md"
@@ -53,11 +54,16 @@ class BlockLists(Section):
             "countries": ListField(),
         }
 
+    def audit_values(self, row: BlockList) -> Data:
+        """The change record has the typed entries; the audit log, which is never pruned, only their number."""
+        return {"url": host_of(row.url), "entries": len(row.entries.splitlines())}
+
 
 class RuleGroups(Section):
     """Addresses, host names or ports under one name, for zone rules, port forwards and the firewalls of chains."""
 
     serializer = RuleGroupSerializer
+    audit = "lists.group"
     reads = Role.VIEWER
     manual = "wan/rules.md#groups"
     address_fields = ("entries",)
@@ -77,6 +83,10 @@ class RuleGroups(Section):
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return a line for each entry."""
         return {"entries": LinesField()}
+
+    def audit_values(self, row: RuleGroup) -> Data:
+        """Count the entries, as of a block list."""
+        return {"entries": len(row.members)}
 
 
 def skipped_warnings(lines: list[str], count: int) -> list[str]:

@@ -15,7 +15,7 @@ from nfvportal.common.name_lists import LIST_NAME
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.services import job_start
 from nfvportal.portal.lists.models import BlockList, Kind, ListUpload, ListVersion
@@ -42,10 +42,7 @@ def list_save(*, row: BlockList, fields: Mapping[str, Any], actor: Actor) -> Blo
         InvalidInputError: names the field.
     """
     before, was_stored = {name: getattr(row, name) for name in FIELDS}, row.pk is not None
-    audited = _audited(row) if was_stored else None
-    for name, value in fields.items():
-        setattr(row, name, value)
-    _clean(row)
+    _clean(with_fields(row, fields))
     changed = {name for name in FIELDS if getattr(row, name) != before[name]}
     for name in sorted(changed & {"name", "kind"}) if was_stored else ():
         if uses := uses_of(before["name"]):
@@ -57,8 +54,6 @@ def list_save(*, row: BlockList, fields: Mapping[str, Any], actor: Actor) -> Blo
         row.save(update_fields=changed if was_stored else None)
     if changed - {"name", "fetch_every_h"}:
         _read_again(row, actor, is_other_kind="kind" in changed)
-    action = "lists.list_update" if was_stored else "lists.list_create"
-    audit_record(actor=actor, action=action, subject=row.name, before=audited, after=_audited(row))
     return row
 
 
@@ -69,7 +64,6 @@ def list_delete(*, row: BlockList, actor: Actor) -> None:
     if uses := [use.title for use in uses_of(row.name) if not use.is_ending]:
         raise InvalidInputError("", f"{row.name} is used by {', '.join(uses[:5])}")
     alarms_clear_where(about=alarm_key(row))
-    audit_record(actor=actor, action="lists.list_delete", subject=row.name, before=_audited(row), after=None)
     row.delete()
 
 
@@ -141,9 +135,3 @@ def _read_again(row: BlockList, actor: Actor, *, is_other_kind: bool) -> None:
         update_start(row=row, user=actor if isinstance(actor, User) else None)
     elif row.current_id:
         raise InvalidInputError("entries", "must not become empty; delete the list instead")
-
-
-def _audited(row: BlockList) -> dict[str, Any]:
-    """The change record has the typed entries; the audit log, which is never pruned, only their number."""
-    shown = {name: getattr(row, name) for name in FIELDS}
-    return shown | {"url": host_of(row.url), "entries": len(row.entries.splitlines())}

@@ -10,12 +10,11 @@ from nfvportal.common.export.syslog import Receiver, parse_certificates, parse_s
 from nfvportal.portal.alarms.services import alarm_clear
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.models import AuditEntry
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.events.cursor import cursor_at_end
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import Device
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 from nfvportal.portal.notices.models import LogServer
 from nfvportal.sdk.tls import client_context
 
@@ -43,18 +42,16 @@ def log_server_save(*, row: LogServer, fields: Mapping[str, Any], actor: Actor) 
         InvalidInputError: names the field.
     """
     with validation_reported(row):
-        before = _audited(row) if row.pk else None
         was_collector = row.protocol == LogServer.IPFIX
-        for name, value in fields.items():
-            setattr(row, name, value)
-        if before and was_collector != (row.protocol == LogServer.IPFIX):
+        with_fields(row, fields)
+        if row.pk and was_collector != (row.protocol == LogServer.IPFIX):
             raise InvalidInputError("protocol", "cannot change between syslog and IPFIX; add another server")
         _clean(row)
-        if not before:
+        if not row.pk:
             row.audit_cursor, row.event_cursor = cursor_at_end(AuditEntry), cursor_at_end(Event)
         row.delivered_at, row.error = None, ""
-        row.save(update_fields=[*FIELDS, "delivered_at", "error"] if before else None)
-        _publish(row, before, _audited(row), actor)
+        row.save(update_fields=[*FIELDS, "delivered_at", "error"] if row.pk else None)
+        _devices_mark()
     return row
 
 
@@ -63,7 +60,7 @@ def log_server_save(*, row: LogServer, fields: Mapping[str, Any], actor: Actor) 
 def log_server_delete(*, row: LogServer, actor: Actor) -> None:
     """Delete a server. Gateways discard the records that wait for it."""
     alarm_clear(kind=NOT_DELIVERED, key=alarm_key(row))
-    _publish(row, _audited(row), None, actor)
+    _devices_mark()
     row.delete()
 
 
@@ -91,11 +88,5 @@ def _clean(row: LogServer) -> None:
             raise InvalidInputError("protocol", f"{other} takes these records already; have it pass them on")
 
 
-def _audited(row: LogServer) -> dict[str, Any]:
-    return {name: getattr(row, name) for name in FIELDS}
-
-
-def _publish(row: LogServer, before: Any, after: Any, actor: Actor) -> None:
-    action = f"notices.log_server_{'create' if before is None else 'delete' if after is None else 'update'}"
-    audit_record(actor=actor, action=action, subject=row.name, before=before, after=after)
+def _devices_mark() -> None:
     devices_mark(Device.objects.exclude(roles=[]).values_list("pk", flat=True))

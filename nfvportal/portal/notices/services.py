@@ -6,7 +6,7 @@ import subprocess
 import sys
 from collections.abc import Iterable
 from datetime import timedelta
-from typing import Any, Final
+from typing import Final
 from urllib.parse import unquote
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
@@ -20,7 +20,6 @@ from nfvportal.portal.accounts.access import sites_of
 from nfvportal.portal.accounts.fields import LostSecret
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.notices.addresses import origin_of
 from nfvportal.portal.notices.models import Notice, Recipient, Silence, What
@@ -35,10 +34,6 @@ GIVE_UP_AFTER: Final = timedelta(days=1)
 UNREACHABLE: Final = "notices.not_taken"
 TYPES: Final = {"critical": "failure", "warning": "warning", "resolved": "success", "test": "info"}
 Actor = AbstractBaseUser | AnonymousUser
-RECIPIENT_FIELDS: Final = (
-    "name", "service", "address_shown", "severity", "kinds", "delay_s", "only_untaken", "is_active",
-)  # fmt: skip
-SILENCE_FIELDS: Final = ("reason", "site", "kinds", "starts_at", "ends_at", "tag", "repeats", "time_zone")
 
 
 def address_set(recipient: Recipient, *, address: str, secret: str) -> None:
@@ -88,7 +83,6 @@ def recipient_save(*, recipient: Recipient, sites: Iterable[Site] | None, actor:
     What still waits for one that is switched off is given up.
     """
     with transaction.atomic():
-        before = _told(Recipient.objects.filter(pk=recipient.pk).first(), RECIPIENT_FIELDS)
         _save(recipient)
         if sites is not None:
             recipient.sites.set(sites)
@@ -97,7 +91,6 @@ def recipient_save(*, recipient: Recipient, sites: Iterable[Site] | None, actor:
                 retry_at=None, error="recipient deactivated"
             )
             alarm_clear(kind=UNREACHABLE, key=f"recipient:{recipient.pk}")
-        _audit(recipient, before, _told(recipient, RECIPIENT_FIELDS), actor)
     return recipient
 
 
@@ -112,19 +105,15 @@ def silence_save(*, silence: Silence, actor: Actor) -> Silence:
     if sites is not None and silence.site_id not in sites:
         raise InvalidInputError("site", "must be one of the sites that your account is restricted to")
     with transaction.atomic():
-        before = _told(Silence.objects.filter(pk=silence.pk).first(), SILENCE_FIELDS)
         silence.created_by = silence.created_by or actor.get_username()
         _save(silence)
-        _audit(silence, before, _told(silence, SILENCE_FIELDS), actor)
     return silence
 
 
 @recorded("entity")
 def entity_delete(*, entity: Recipient | Silence, actor: Actor) -> None:
     """Delete a recipient with the messages it got, or a silence."""
-    fields = RECIPIENT_FIELDS if isinstance(entity, Recipient) else SILENCE_FIELDS
     with transaction.atomic():
-        _audit(entity, _told(entity, fields), None, actor)
         if isinstance(entity, Recipient):
             alarm_clear(kind=UNREACHABLE, key=f"recipient:{entity.pk}")
         entity.delete()
@@ -258,21 +247,3 @@ def _save(entity: models.Model) -> None:
         field, messages = next(iter(error.message_dict.items()))
         raise InvalidInputError("" if field == "__all__" else field, " ".join(messages)) from error
     entity.save(force_insert=entity.pk is None, force_update=entity.pk is not None)
-
-
-def _told(entity: models.Model | None, fields: Iterable[str]) -> dict[str, Any] | None:
-    if entity is None:
-        return None
-    told = {name: getattr(entity, name) for name in fields}
-    told = {name: str(value) if isinstance(value, models.Model) else value for name, value in told.items()}
-    if isinstance(entity, Recipient):
-        told["sites"] = sorted(site.name for site in entity.sites.all())
-    return told
-
-
-def _audit(
-    entity: models.Model, before: dict[str, Any] | None, after: dict[str, Any] | None, actor: Actor
-) -> None:
-    verb = "create" if before is None else "delete" if after is None else "update"
-    action = f"notices.{entity._meta.model_name}_{verb}"
-    audit_record(actor=actor, action=action, subject=str(entity), before=before, after=after)

@@ -96,8 +96,7 @@ def everything():
 def test_more_branches_take_no_more_statements(write, monkeypatch):
     monkeypatch.setattr(bulk, "ANALYZE_FROM_ROWS", 10_000)
     few, many = (tried(write, count)[0] for count in (6, 12))
-    # A changed row has its own statement. Here each branch has four, and its pair follows its network.
-    assert many - few == Counter({"UPDATE": 6 * 5} if write is changed else {})
+    assert many - few == Counter()
 
 
 @pytest.mark.parametrize("write", [imported, applied, changed])

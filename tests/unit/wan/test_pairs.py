@@ -88,7 +88,7 @@ def test_pair_is_made_read_changed_and_deleted_by_rest(api: Client) -> None:
     assert [entry.action for entry in entries] == [
         "wan.pair_create", "wan.pair_update", "wan.pair_update", "wan.pair_delete",
     ]  # fmt: skip
-    assert (entries[1].before["links"], entries[1].after["links"]) == (["b1-fiber", "b1-dsl"], ["b1-dsl"])
+    assert (entries[1].before["links"], entries[1].after["links"]) == (["b1-dsl", "b1-fiber"], ["b1-dsl"])
 
 
 def _with(subnet: dict[str, Any], at: int = 1) -> dict[str, Any]:
@@ -300,7 +300,7 @@ def test_admin_s_form_saves_by_the_same_service(hq: Device) -> None:
     answer = client.post(f"{ADMIN}add/", _form(_save="Save"), follow=True)
     assert "was added successfully" in answer.content.decode()
     pair = SitePair.objects.get()
-    assert AuditEntry.objects.get(action="wan.pair_create").after["links"] == ["b1-fiber", "b1-dsl"]
+    assert AuditEntry.objects.get(action="wan.pair_create").after["links"] == ["b1-dsl", "b1-fiber"]
     rows = {f"links-{at}-id": row.pk for at, row in enumerate(pair.links.all())}
     rows |= {f"subnets-{at}-id": row.pk for at, row in enumerate(pair.subnets.all())}
     initial = {"links-INITIAL_FORMS": 2, "subnets-INITIAL_FORMS": 2}

@@ -13,6 +13,7 @@ class Names(GatewaySection):
     """DNS names that follow the working line of a gateway."""
 
     serializer = DynamicDnsSerializer
+    audit = "wan.dynamic_dns"
     key = ("gateway",)
     secrets = bound_secrets = ("password",)
     bound_to = ("server",)

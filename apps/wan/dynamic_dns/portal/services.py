@@ -14,10 +14,9 @@ from apps.wan.standby.portal.services import with_standbys_mark
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.sealing import seal
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 
 FIELDS: Final = ("name", "protocol", "server", "login", "address_url")
 _BASE64: Final = re.compile("([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
@@ -37,10 +36,7 @@ def dynamic_dns_save(*, row: DynamicDns, fields: Mapping[str, Any], actor: Actor
     """
     with validation_reported(row):
         before = _fields(row) if row.pk else None
-        if before and fields.get("gateway", row.gateway) != row.gateway:
-            raise InvalidInputError("gateway", "cannot be changed")
-        for name in fields.keys() - {"password"}:
-            setattr(row, name, fields[name])
+        with_fields(row, {name: fields[name] for name in fields.keys() - {"password"}}, fixed=["gateway"])
         _clean(row)
         after, password = _fields(row), parse_word("password", fields.get("password", ""))
         if not password and (not before or before["server"] != row.server):
@@ -55,7 +51,7 @@ def dynamic_dns_save(*, row: DynamicDns, fields: Mapping[str, Any], actor: Actor
         if before != after or has_new_password:
             row.report = {}
             row.save(update_fields=before and [*FIELDS, "password_sealed", "report"])
-            _publish(row, before, after | {"has_new_password": has_new_password}, actor)
+            with_standbys_mark([row.gateway_id])
     return row
 
 
@@ -80,12 +76,6 @@ def _clean(row: DynamicDns) -> None:
 def dynamic_dns_delete(*, row: DynamicDns, actor: Actor) -> None:
     """Stop the updates. The name keeps its last address."""
     DynamicDns.objects.filter(pk=row.pk).delete()
-    _publish(row, _fields(row), None, actor)
-
-
-def _publish(row: DynamicDns, before: Any, after: Any, actor: Actor) -> None:
-    action = f"wan.dynamic_dns_{'create' if before is None else 'delete' if after is None else 'update'}"
-    audit_record(actor=actor, action=action, subject=row.gateway.name, before=before, after=after)
     with_standbys_mark([row.gateway_id])
 
 

@@ -22,6 +22,7 @@ class Settings(GatewaySection):
     """Internet access and QoS of gateways. An export omits those of branches, whose site pairs show them."""
 
     serializer = WanSettingsSerializer
+    audit = "wan.wan_settings"
     key = ("gateway",)
     is_implied = True
     manual = "wan/internet.md"

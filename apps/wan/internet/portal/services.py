@@ -21,7 +21,6 @@ from apps.wan.shared.engine.addresses import EVERYWHERE
 from apps.wan.uplinks.portal.models import Uplink
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import current_recorder, recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.base.bulk_sql import grouped, rows_insert
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
 
@@ -61,8 +60,6 @@ def wan_settings_save(*, settings: WanSettings, fields: Mapping[str, Any], actor
         _access_check(settings, [pair for pair in pairs if pair.carries_internet], gateway.uplinks.exists())
         forwards_check(gateway)
         if before != after:
-            action = f"wan.wan_settings_{'update' if before else 'create'}"
-            audit_record(actor=actor, action=action, subject=gateway.name, before=before, after=after)
             _publish([gateway.pk], pairs)
     return settings
 
@@ -78,11 +75,7 @@ def wan_settings_delete(*, settings: WanSettings, actor: Actor) -> None:
     gateway = settings.gateway
     if pair := settings.pairs.first():
         raise InvalidInputError("", f"site pair {pair} uses them; select unmanaged Internet access instead")
-    before = settings_fields(settings)
     WanSettings.objects.filter(pk=settings.pk).delete()
-    audit_record(
-        actor=actor, action="wan.wan_settings_delete", subject=gateway.name, before=before, after=None
-    )
     _publish([gateway.pk], [])
 
 
@@ -100,7 +93,7 @@ def branch_settings_save(drafts: Sequence[Draft]) -> None:
     with_uplink = set(Uplink.objects.order_by().filter(gateway__in=ids).values_list("gateway", flat=True))
     if recorder := current_recorder():  # the record of a new pair has no former values
         recorder.watch(found.get(each.pair.gateway_a_id) for each in drafts if not _stays(each))
-    added, changed = [], set()
+    added, changed = {}, set()
     for draft in drafts:
         pair, pk = draft.pair, draft.pair.gateway_a_id
         settings = found.get(pk) or WanSettings()
@@ -111,14 +104,14 @@ def branch_settings_save(drafts: Sequence[Draft]) -> None:
         if pair.carries_internet:
             _access_check(settings, [pair], has_tunnel or pk in with_uplink)
         if not settings.pk:
-            added.append(settings)
+            added[pk] = settings
         elif settings_fields(settings) != before:
             settings.save(force_update=True)
             changed.add(pk)
-        pair.settings = settings
-    rows_insert(added)
+    rows_insert(list(added.values()))
     moved = []
     for pair in (draft.pair for draft in drafts):
+        pair.settings = found.get(pair.gateway_a_id) or added[pair.gateway_a_id]
         others = pairs_at[pair.gateway_a_id]
         if pair.carries_internet or pair.gateway_a_id not in found:
             carriers = _with_alternatives(pair, others) if pair.carries_internet else []

@@ -22,6 +22,7 @@ class IpsecPeers(GatewaySection):
     """Firewalls of other firms, and clouds, that a gateway reaches by IPsec."""
 
     serializer = IpsecPeerSerializer
+    audit = "wan.ipsec_peer"
     key = ("gateway", "name")
     fixed = ("gateway", "name")
     secrets = SECRETS
@@ -82,6 +83,10 @@ class IpsecPeers(GatewaySection):
     def page_of(self, row: IpsecPeer) -> str:
         """Return the peer's own page."""
         return row.get_absolute_url()
+
+    def audit_subject(self, row: IpsecPeer) -> str:
+        """Return its gateway and name."""
+        return f"{row.gateway.name}:{row.name}"
 
     def dependents(self, row: IpsecPeer) -> Iterator[str]:
         """Warn that its prefixes lose their protection."""

@@ -14,7 +14,6 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.sealing import seal
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
@@ -38,7 +37,7 @@ def peer_save(*, peer: IpsecPeer, fields: Mapping[str, Any], actor: Actor) -> Ip
     """
     with validation_reported(peer):
         routing_lock()
-        before = _audited(peer) if peer.pk else None
+        before = _edited(peer) if peer.pk else None
         for name in ("gateway", "name") if before else ():
             if fields.get(name, getattr(peer, name)) != getattr(peer, name):
                 raise InvalidInputError(name, "cannot be changed, because zone rules name the peer")
@@ -50,7 +49,8 @@ def peer_save(*, peer: IpsecPeer, fields: Mapping[str, Any], actor: Actor) -> Ip
         has_new_secret = _secrets_assign(peer, fields, before)
         secrets_check(peer)
         peer.save(update_fields=[*FIELDS, *_SEALED] if before else None)
-        _publish(peer, before, _audited(peer) | ({"has_new_secret": True} if has_new_secret else {}), actor)
+        if has_new_secret or _edited(peer) != before:
+            defer(with_peers_mark, [peer.gateway_id])
     return peer
 
 
@@ -61,7 +61,7 @@ def peer_delete(*, peer: IpsecPeer, actor: Actor) -> None:
         routing_lock()
         alarms_clear_where(about=alarm_key(peer))
         peer.delete()
-        _publish(peer, _audited(peer), None, actor)
+        defer(with_peers_mark, [peer.gateway_id])
 
 
 def peer_secrets_remove(*, gateway: Device) -> None:
@@ -98,17 +98,5 @@ def _secrets_assign(peer: IpsecPeer, fields: Mapping[str, Any], before: Mapping[
     return is_changed
 
 
-def _audited(peer: IpsecPeer) -> dict[str, Any]:
+def _edited(peer: IpsecPeer) -> dict[str, Any]:
     return {name: getattr(peer, name) for name in FIELDS}
-
-
-def _publish(
-    peer: IpsecPeer, before: dict[str, Any] | None, after: dict[str, Any] | None, actor: Actor
-) -> None:
-    if before != after:
-        verb = "create" if before is None else "delete" if after is None else "update"
-        subject = f"{peer.gateway.name}:{peer.name}"
-        audit_record(
-            actor=actor, action=f"wan.ipsec_peer_{verb}", subject=subject, before=before, after=after
-        )
-        defer(with_peers_mark, [peer.gateway_id])

@@ -46,7 +46,7 @@ class _LanSection(GatewaySection, BatchSection):
         return rows
 
     def save_all(self, changes: Sequence[tuple[Any, Data]]) -> list[Model]:
-        """Save with audit entries."""
+        """Create or change rows."""
         changes = [(row or self._model(), fields) for row, fields in changes]
         lan_rows_save(changes=changes, actor=self.actor)
         return [row for row, _ in changes]
@@ -60,6 +60,7 @@ class Networks(_LanSection):
     """LAN networks, with their zone and DHCP settings."""
 
     serializer = lan.LanNetworkSerializer
+    audit = "wan.network"
     tab = "lan/"
     bulk_path = "gateway__site"
     individual = ("address", "address6", "dhcp_range")
@@ -125,6 +126,7 @@ class DhcpReservations(_LanSection):
     """Hosts that always get the same address."""
 
     serializer = lan.DhcpReservationSerializer
+    audit = "wan.dhcp_reservation"
     key = ("gateway", "mac")
     address_fields, has_local_addresses = ("address",), True
     tab = "lan/#dhcp-reservations"
@@ -139,6 +141,7 @@ class PortForwards(_LanSection):
     """Ports of hosts that are published on a public address."""
 
     serializer = lan.PortForwardSerializer
+    audit = "wan.port_forward"
     tab = "security/"
     bulk_path = "gateway__site"
     individual = ("target", "only_on")
@@ -150,6 +153,7 @@ class PublicAddresses(_LanSection):
     """Further public addresses of uplinks, and 1:1 NAT."""
 
     serializer = lan.PublicAddressSerializer
+    audit = "wan.public_address"
     key = ("gateway", "address")
     manual = "wan/addresses.md#further-public-addresses"
     tab = "wan/#further-public-addresses"
@@ -171,6 +175,7 @@ class ZonePolicies(_LanSection):
     """Ordered zone rules, for any number of sites."""
 
     serializer = lan.ZonePolicySerializer
+    audit = "wan.zone_policy"
     key = ("name",)
     key_lookup = ""
     site_paths = ("users__gateway__site",)
@@ -189,6 +194,10 @@ class ZonePolicies(_LanSection):
     def page_of(self, row: Any) -> str:
         """Return no site, because a policy is shared."""
         return ""
+
+    def audit_subject(self, row: ZonePolicy) -> str:
+        """Return its name."""
+        return row.name
 
     def follow_rename(self, section: str, old: Data, name: str) -> Iterable[Edit]:
         """Keep every verdict when a site or a network is renamed."""
@@ -210,6 +219,7 @@ class Settings(_LanSection):
     """Zone policy, DNS and usage records of gateways."""
 
     serializer = lan.LanSettingsSerializer
+    audit = "wan.lan_settings"
     key = ("gateway",)
     tab = "lan/#dns"
     bulk_path = "gateway__site"

@@ -29,10 +29,9 @@ from apps.wan.routing.portal.site_routes import policy_users_mark, routing_lock,
 from apps.wan.standby.portal.services import with_standbys_mark
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import AuditedChange, changes_audit
-from nfvportal.portal.base.bulk_sql import rows_insert
+from nfvportal.portal.base.bulk_sql import rows_insert, rows_update
 from nfvportal.portal.inventory.bulk import batch_write, defer
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 from nfvportal.portal.inventory.site_networks import denials_checked
 
 LanRow = LanNetwork | DhcpReservation | PortForward | PublicAddress | LanSettings | ZonePolicy
@@ -41,12 +40,11 @@ _DENYING: Final = ("blocked_hosts", "zone_policy")
 
 
 class Table(NamedTuple):
-    """A kind of row: its name in the audit log, what users edit apart from the gateway, and its checks.
+    """A kind of row: what users edit apart from the gateway, and its checks.
 
     The checks of a table that ``is_batched`` see the earlier rows of a batch, or need none. Others go one by one.
     """
 
-    name: str
     fields: tuple[str, ...]
     clean: Callable[[Any, SiteRows], None]
     is_batched: bool = False
@@ -54,7 +52,6 @@ class Table(NamedTuple):
 
 TABLES: Final[Mapping[type[models.Model], Table]] = {
     LanNetwork: Table(
-        "network",
         (
             "name",
             "interface",
@@ -72,22 +69,18 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
         is_batched=True,
     ),
     DhcpReservation: Table(
-        "dhcp_reservation",
         ("mac", "address", "name", "ipv6_suffix", "ipv6_open_ports"),
         lambda row, _: lan_checks.reservation_clean(row),
     ),
     PortForward: Table(
-        "port_forward",
         ("name", "via", "only_on", "protocol", "ports", "target", "target_port", "sources"),
         lambda row, _: lan_checks.forward_clean(row),
     ),
     PublicAddress: Table(
-        "public_address",
         ("address", "uplink", "host", "open_ports"),
         lambda row, _: public_address_clean(row),
     ),
     LanSettings: Table(
-        "lan_settings",
         (
             "zone_policy",
             "has_resolver",
@@ -104,9 +97,7 @@ TABLES: Final[Mapping[type[models.Model], Table]] = {
         lan_checks.settings_clean,
         is_batched=True,
     ),
-    ZonePolicy: Table(
-        "zone_policy", ("name", "rules"), lambda row, _: lan_checks.policy_clean(row), is_batched=True
-    ),
+    ZonePolicy: Table(("name", "rules"), lambda row, _: lan_checks.policy_clean(row), is_batched=True),
 }
 
 
@@ -156,11 +147,11 @@ def _batch_save(model: type[LanRow], changes: Sequence[LanChange], actor: Actor)
         TABLES[model].clean(row, site)
         fields_clean(row)
         site.note(row)
-        versions.append(_Version(row, before, _audited(row)))
+        versions.append(_Version(row, before, _edited(row)))
     with denials_checked(_denying_gateways(versions, site)):
-        for version in versions:
-            if version.before:
-                version.row.save(update_fields=version.changed)
+        updates = [version for version in versions if version.before and version.changed]
+        for names in {tuple(version.changed) for version in updates}:
+            rows_update([each.row for each in updates if tuple(each.changed) == names], names)
         rows_insert([version.row for version in versions if not version.before])
     for row, before, _ in versions:
         if isinstance(row, PortForward):
@@ -174,11 +165,8 @@ def _batch_save(model: type[LanRow], changes: Sequence[LanChange], actor: Actor)
 
 def _assign(row: LanRow, fields: Mapping[str, Any]) -> dict[str, Any] | None:
     """Give a row new values, and return its former ones unless it is new."""
-    before = _audited(row) if row.pk else None
-    if before and "gateway" in fields and fields["gateway"] != getattr(row, "gateway", None):
-        raise InvalidInputError("gateway", "cannot be changed")
-    for name, value in fields.items():
-        setattr(row, name, value)
+    before = _edited(row) if row.pk else None
+    with_fields(row, fields, fixed=["gateway"])
     return before
 
 
@@ -203,7 +191,7 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
             raise InvalidInputError("", f"zone policy {row} is in use at {', '.join(users)}")
         if isinstance(row, PublicAddress):
             unused_check(row)
-        before = _audited(row)
+        before = _edited(row)
         type(row).objects.filter(pk=row.pk).delete()
         _publish([_Version(row, before, None)], actor)
 
@@ -244,23 +232,16 @@ def _is_shared(row: LanRow, fields: Mapping[str, Any]) -> bool:
     return isinstance(row, PortForward)
 
 
-def _audited(row: LanRow) -> dict[str, Any]:
+def _edited(row: LanRow) -> dict[str, Any]:
     values = {name: getattr(row, name) for name in TABLES[type(row)].fields}
     return {name: str(value) if isinstance(value, models.Model) else value for name, value in values.items()}
 
 
 def _publish(versions: Sequence[_Version], actor: Actor) -> None:
-    """Audit the rows of one table that differ, and update what follows from them."""
+    """Update what follows from those rows of one table that differ."""
     if not (versions := [each for each in versions if each.before != each.after]):
         return
     model, rows = type(versions[0].row), [each.row for each in versions]
-    audited = (
-        AuditedChange(
-            f"wan.{TABLES[model].name}", row.name if model is ZonePolicy else row.gateway.name, before, after
-        )
-        for row, before, after in versions
-    )
-    changes_audit(audited, actor)
     if model is ZonePolicy:
         with_standbys_mark(_users_of(rows))
         return

@@ -30,6 +30,7 @@ from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.config.schema import object_schema
 from nfvportal.portal.config.section import BatchSection, Data
 from nfvportal.portal.inventory.guided_form import port_input
+from nfvportal.portal.inventory.services import with_fields
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
 
@@ -41,6 +42,7 @@ class SitePairs(BatchSection):
     """Site pairs with their links, virtual subnets and options."""
 
     serializer = SitePairSerializer
+    audit = "wan.pair"
     unordered = ("links",)
     covers = ("wan.WanLink", "wan.VirtualSubnet")
     reads = Role.VIEWER
@@ -151,6 +153,7 @@ class StandbyGateways(GatewaySection):
     """Standby gateways and the addresses that they share with their primary."""
 
     serializer = StandbyConfigSerializer
+    audit = "wan.standby"
     key = ("gateway",)
     title = "standby gateway"
     manual = "wan/options.md#standby-gateway"
@@ -167,9 +170,7 @@ class StandbyGateways(GatewaySection):
 
     def save(self, row: Standby | None, fields: Data) -> Standby:
         """Save the HA pair."""
-        standby = row or Standby()
-        for name, value in fields.items():
-            setattr(standby, name, value)
+        standby = with_fields(row or Standby(), fields)
         if row is None and standby.router_id is None:
             # The default follows from the row's ID, which differs between a diff and the apply.
             taken = {each.vrrp_id for each in Standby.objects.filter(gateway__site=standby.gateway.site_id)}

@@ -155,7 +155,7 @@ class SitePairSerializer(StrictModelSerializer):
         return subnets
 
     def to_representation(self, instance: SitePair) -> dict[str, Any]:
-        """Return what people edit, as the audit log shows it."""
+        """Return what people edit."""
         return {"id": instance.pk, **pair_fields(instance)}
 
 

@@ -43,8 +43,7 @@ from apps.wan.uplinks.portal.services import tunnels_place
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import AuditedChange, audit_record, changes_audit
-from nfvportal.portal.base.bulk_sql import grouped, rows_insert
+from nfvportal.portal.base.bulk_sql import grouped, rows_insert, rows_update
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.models import Device, Link
 from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
@@ -81,7 +80,7 @@ def pairs_save(*, changes: Sequence[PairChange], actor: Actor) -> list[SitePair]
         with_forwards = [pair.gateway_a_id for pair in pairs if pair.headquarters_rank or pair.pk]
         for part in _rounds(changes, _lock(pairs)):
             others = _alternatives([change.pair for change in part])
-            rows = _round_save(part, others, actor)
+            rows = _round_save(part, others)
             for at in range(max(map(len, others))):
                 leaders = {each[at]: row for each, row in zip(others, rows, strict=True) if at < len(each)}
                 _follow(leaders, actor)
@@ -128,9 +127,7 @@ def _alternatives(pairs: Sequence[SitePair]) -> list[list[SitePair]]:
     return [[each for each in ranked[pair.gateway_a_id] if each != pair] for pair in pairs]
 
 
-def _round_save(
-    changes: Sequence[PairChange], others: Sequence[Sequence[SitePair]], actor: Actor
-) -> list[SitePair]:
+def _round_save(changes: Sequence[PairChange], others: Sequence[Sequence[SitePair]]) -> list[SitePair]:
     """Save pairs that share only headquarters. ``others`` has the alternatives of each."""
     pairs = [change.pair for change in changes]
     stored = described_pairs().in_bulk([pair.pk for pair in pairs if pair.pk])
@@ -140,16 +137,12 @@ def _round_save(
         fields_clean(change.pair, standby_ids=standby_ids)
         drafts.append(_draft_of(change, stored.get(change.pair.pk), alternatives))
     automatic_add(drafts)
-    before = {pk: pair_fields(row) for pk, row in stored.items()}
     with denials_checked([draft.pair.gateway_a_id for draft in drafts if _is_renumbered(draft)]):
         _check(drafts)
         _rows_save(drafts)
         _subnets_save(drafts, _links_save(drafts))
     found = described_pairs().in_bulk([pair.pk for pair in pairs])
     saved = [found[pair.pk] for pair in pairs]
-    changes_audit(
-        (AuditedChange("wan.pair", row.name, before.get(row.pk), pair_fields(row)) for row in saved), actor
-    )
     _publish(saved, stored)
     return saved
 
@@ -229,7 +222,7 @@ def _follow(leaders: Mapping[SitePair, SitePair], actor: Actor) -> None:
         changes.append(PairChange(other, subnets=subnets))
     try:
         for part in _rounds(changes, {}):
-            _round_save(part, [()] * len(part), actor)
+            _round_save(part, [()] * len(part))
     except InvalidInputError as error:
         raise InvalidInputError(error.field, f"{error.limit} (at site pair {changes[0].pair})") from error
 
@@ -253,9 +246,9 @@ def _check(drafts: Sequence[Draft]) -> None:
 
 
 def _rows_save(drafts: Sequence[Draft]) -> None:
-    for draft in drafts:
-        if draft.stored:
-            draft.pair.save(update_fields=[*OWN_FIELDS, "settings", "carries_internet"])
+    rows_update(
+        [draft.pair for draft in drafts if draft.stored], [*OWN_FIELDS, "settings", "carries_internet"]
+    )
     new = [draft.pair for draft in drafts if not draft.stored]
     for pair, number in zip(new, _free_numbers(len(new)) if new else (), strict=True):
         pair.pk = number
@@ -325,9 +318,6 @@ def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
     ends = [end for pair in pairs for end in _ends(pair, -1)]
     for pair in pairs:
         alarms_clear_where(about=f"site_pair:{pair.pk}")
-        audit_record(
-            actor=actor, action="wan.pair_delete", subject=pair.name, before=pair_fields(pair), after=None
-        )
         announce_removed(pair.name)
     firewalls_keep(pairs)
     shortcuts_end([pair.gateway_a_id for pair in pairs])

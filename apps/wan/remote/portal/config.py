@@ -26,6 +26,7 @@ class Access(GatewaySection):
     """Remote access at gateways. Its key and its devices are not configuration."""
 
     serializer = RemoteAccessSerializer
+    audit = "wan.remote_access"
     key = ("gateway",)
     manual = MANUAL
     tab = "security/#remote-access"
@@ -79,6 +80,7 @@ class Groups(Section):
     """Groups of people, for zone rules."""
 
     serializer = PeopleGroupSerializer
+    audit = "wan.people_group"
     unordered = ("members",)
     fixed = ("name",)
     manual = MANUAL

@@ -21,7 +21,7 @@ from nfvportal.portal.accounts.sealing import seal
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.models import TUNNEL_PORTS, Device
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 
 ACCESS_FIELDS: Final = ("endpoint", "port", "is_full_tunnel", "lifetime_days", "is_self_service")
 # DNS, DHCP, IPsec, the standby, probes and direct tunnels.
@@ -30,20 +30,11 @@ _TAKEN_PORTS: Final = frozenset(
 )
 
 
-def _fields(access: RemoteAccess) -> dict[str, Any]:
-    return {name: getattr(access, name) for name in ACCESS_FIELDS}
-
-
 @recorded("access")
 def access_save(*, access: RemoteAccess, fields: Mapping[str, Any], actor: Actor) -> RemoteAccess:
     """Turn remote access on, with a new key, or change it. Fields that are left out stay."""
     with validation_reported(access):
-        before = _fields(access) if access.pk else None
-        if before and fields.get("gateway", access.gateway) != access.gateway:
-            raise InvalidInputError("gateway", "cannot be changed")
-        for name, value in fields.items():
-            setattr(access, name, value)
-        gateway = access.gateway
+        gateway = with_fields(access, fields, fixed=["gateway"]).gateway
         gateway_check(gateway)
         if not gateway.lan_networks.filter(interface=REMOTE_INTERFACE).exists():
             limit = (
@@ -57,11 +48,9 @@ def access_save(*, access: RemoteAccess, fields: Mapping[str, Any], actor: Actor
             )
         access.key_sealed = access.key_sealed or seal(new_private_key())
         fields_clean(access)
-        after = _fields(access)
-        access.save(update_fields=before and [name for name in after if after[name] != before[name]])
+        access.save(update_fields=ACCESS_FIELDS if access.pk else None)
         forwards_check(gateway)
-        if before != after:
-            _publish(access, "update" if before else "create", before, after, actor)
+        with_standbys_mark([gateway.pk])
     return access
 
 
@@ -70,7 +59,7 @@ def access_save(*, access: RemoteAccess, fields: Mapping[str, Any], actor: Actor
 def access_delete(*, access: RemoteAccess, actor: Actor) -> None:
     """Turn remote access off, and delete its key and all its devices."""
     RemoteAccess.objects.filter(pk=access.pk).delete()
-    _publish(access, "delete", _fields(access), None, actor)
+    with_standbys_mark([access.gateway_id])
 
 
 @transaction.atomic
@@ -80,7 +69,9 @@ def key_replace(*, access: RemoteAccess, actor: Actor, keeps_former: bool = True
     access.former_key_sealed = access.key_sealed if keeps_former else ""
     access.key_sealed, access.key_number = seal(new_private_key()), access.key_number + 1
     access.save(update_fields=["key_sealed", "former_key_sealed", "key_number"])
-    _publish(access, "new_key", None, {"keeps_former": keeps_former}, actor)
+    action, after = "wan.remote_access_new_key", {"keeps_former": keeps_former}
+    audit_record(actor=actor, action=action, subject=access.gateway.name, before=None, after=after)
+    with_standbys_mark([access.gateway_id])
 
 
 def access_revoke(gateway: Device) -> None:
@@ -89,44 +80,28 @@ def access_revoke(gateway: Device) -> None:
         key_replace(access=access, actor=None, keeps_former=False)
 
 
-def _publish(access: RemoteAccess, verb: str, before: Any, after: Any, actor: Actor) -> None:
-    action = f"wan.remote_access_{verb}"
-    audit_record(actor=actor, action=action, subject=access.gateway.name, before=before, after=after)
-    with_standbys_mark([access.gateway_id])
-
-
 def user_follow(user: User) -> None:
     """Have the gateways follow a change of a user who has devices."""
     if gateways := set(RemoteAccess.objects.filter(devices__owner=user).values_list("gateway", flat=True)):
         with_standbys_mark(gateways)
 
 
-def _group_fields(group: PeopleGroup) -> dict[str, Any]:
-    members = sorted(
-        User.objects.filter(pk__in=group.members.values("pk")).values_list("username", flat=True)
-    )
-    return {"name": group.name, "members": members, "sso_group": group.sso_group}
-
-
 @recorded("group")
 def group_save(*, group: PeopleGroup, fields: Mapping[str, Any], actor: Actor) -> PeopleGroup:
     """Create or change a group. Its name stays, so that no rule loses it."""
     with validation_reported(group):
-        before = _group_fields(group) if group.pk else None
-        group.name = parse_label("name", fields.get("name", group.name))
-        if before and group.name != before["name"]:
+        name = parse_label("name", fields.get("name", group.name))
+        if group.pk and name != group.name:
             raise InvalidInputError("name", "cannot be changed, because zone rules refer to it")
-        if not before and PeopleGroup.objects.filter(name=group.name).exists():
-            raise InvalidInputError("name", f"there is a group {group.name} already")
+        if not group.pk and PeopleGroup.objects.filter(name=name).exists():
+            raise InvalidInputError("name", f"there is a group {name} already")
+        group.name = name
         group.sso_group = fields.get("sso_group", group.sso_group)
         fields_clean(group)
-        group.save(update_fields=before and ["sso_group"])
+        group.save(update_fields=["sso_group"] if group.pk else None)
         if "members" in fields:
             group.members.set(fields["members"])
-        if before != (after := _group_fields(group)):
-            action = f"wan.people_group_{'update' if before else 'create'}"
-            audit_record(actor=actor, action=action, subject=group.name, before=before, after=after)
-            with_standbys_mark(list(RemoteAccess.objects.values_list("gateway", flat=True)))
+        with_standbys_mark(list(RemoteAccess.objects.values_list("gateway", flat=True)))
     return group
 
 
@@ -137,6 +112,4 @@ def group_delete(*, group: PeopleGroup, actor: Actor) -> None:
     for policy in ZonePolicy.objects.filter(rules__icontains=f"group:{group.name}"):
         if any(group.name in rule.names("group") for rule in rules_of(policy.rules)):
             raise InvalidInputError("", f"zone policy {policy} has a rule for this group; remove that first")
-    before = _group_fields(group)
     PeopleGroup.objects.filter(pk=group.pk).delete()
-    audit_record(actor=actor, action="wan.people_group_delete", subject=group.name, before=before, after=None)

@@ -43,6 +43,7 @@ class RoutingSettings(_RoutingSection):
     """Branch-to-branch routing and public addresses of headquarters gateways."""
 
     serializer = GatewayRoutingSerializer
+    audit = "wan.routing"
     key = ("gateway",)
     title = "headquarters setting"
     port_fields = ("public_addresses",)
@@ -70,6 +71,7 @@ class BgpNeighbours(_RoutingSection):
     """LAN routers that exchange prefixes with a gateway by BGP."""
 
     serializer = BgpNeighbourSerializer
+    audit = "wan.bgp_neighbour"
     key = ("gateway", "address")
     secrets = bound_secrets = ("password",)
     bound_to = ("address",)
@@ -93,6 +95,7 @@ class StaticRoutes(GatewaySection):
     """Networks behind the routers of a LAN."""
 
     serializer = StaticRouteSerializer
+    audit = "wan.static_route"
     key = ("gateway", "prefix")
     manual = "wan/addresses.md#static-routes"
     tab = "lan/#static-routes"

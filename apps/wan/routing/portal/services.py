@@ -17,10 +17,9 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.sealing import can_unseal, seal
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.models import Device
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 
 SETTINGS: Final = ("connects_branches", "direct_tunnels", "public_addresses")
 NEIGHBOUR_FIELDS: Final = (
@@ -39,10 +38,10 @@ def routing_save(*, routing: GatewayRouting, fields: Mapping[str, Any], actor: A
         InvalidInputError: names the field.
     """
     with validation_reported(routing):
-        before = _assign(routing, fields)
+        _assign(routing, fields)
         routing.public_addresses = _public_addresses(routing.gateway, routing.public_addresses)
-        routing.save(update_fields=SETTINGS if before else None)
-        _publish(routing, before, _audited(routing), actor)
+        routing.save(update_fields=SETTINGS if routing.pk else None)
+        _publish(routing)
     return routing
 
 
@@ -54,7 +53,7 @@ def neighbour_save(*, neighbour: BgpNeighbour, fields: Mapping[str, Any], actor:
         InvalidInputError: names the field.
     """
     with validation_reported(neighbour):
-        before = _assign(neighbour, {name: value for name, value in fields.items() if name != "password"})
+        _assign(neighbour, {name: value for name, value in fields.items() if name != "password"})
         neighbour.address = parse_unicast("address", neighbour.address)
         neighbour.allowed_prefixes = neighbour.allowed_prefixes or []
         fields_clean(neighbour)
@@ -67,12 +66,10 @@ def neighbour_save(*, neighbour: BgpNeighbour, fields: Mapping[str, Any], actor:
         # Another peer could guess the password offline, from the signatures that it receives.
         if "password" not in fields and stored.exclude(address=neighbour.address).exists():
             raise InvalidInputError("password", "must be given again when the address changes")
-        after = _audited(neighbour)
         if "password" in fields and _is_new(parse_password("password", fields["password"]), neighbour):
             neighbour.password_sealed = seal(fields["password"]) if fields["password"] else ""
-            after["has_new_password"] = True
-        neighbour.save(update_fields=[*NEIGHBOUR_FIELDS, "password_sealed"] if before else None)
-        _publish(neighbour, before, after, actor)
+        neighbour.save(update_fields=[*NEIGHBOUR_FIELDS, "password_sealed"] if neighbour.pk else None)
+        _publish(neighbour)
     neighbour.refresh_from_db(fields=["accepted", "rejected"])
     return neighbour
 
@@ -91,19 +88,12 @@ def routing_delete(*, row: GatewayRouting | BgpNeighbour, actor: Actor) -> None:
             hubs = row.gateway.pairs_a.values_list("gateway_b", flat=True)
             defer(other_branches_mark, [(hub, prefix) for hub in hubs for prefix in row.accepted])
         row.delete()
-        _publish(row, _audited(row), None, actor)
+        _publish(row)
 
 
-def _assign(row: GatewayRouting | BgpNeighbour, fields: Mapping[str, Any]) -> dict[str, Any] | None:
-    """Set fields and check the gateway; return the values before, ``None`` for a new row."""
+def _assign(row: GatewayRouting | BgpNeighbour, fields: Mapping[str, Any]) -> None:
     routing_lock()
-    before = _audited(row) if row.pk else None
-    if before and fields.get("gateway", row.gateway) != row.gateway:
-        raise InvalidInputError("gateway", "cannot be changed")
-    for name, value in fields.items():
-        setattr(row, name, value)
-    gateway_check(row.gateway)
-    return before
+    gateway_check(with_fields(row, fields, fixed=["gateway"]).gateway)
 
 
 def gateway_check(*gateways: Device) -> None:
@@ -118,25 +108,7 @@ def gateway_check(*gateways: Device) -> None:
             raise InvalidInputError("gateway", f"{gateway} is a standby gateway: select its primary")
 
 
-def _audited(row: GatewayRouting | BgpNeighbour) -> dict[str, Any]:
-    return {
-        name: getattr(row, name) for name in (NEIGHBOUR_FIELDS if isinstance(row, BgpNeighbour) else SETTINGS)
-    }
-
-
-def _publish(
-    row: GatewayRouting | BgpNeighbour,
-    before: dict[str, Any] | None,
-    after: dict[str, Any] | None,
-    actor: Actor,
-) -> None:
-    if before == after:
-        return
-    kind = "bgp_neighbour" if isinstance(row, BgpNeighbour) else "routing"
-    verb = "create" if before is None else "delete" if after is None else "update"
-    audit_record(
-        actor=actor, action=f"wan.{kind}_{verb}", subject=row.gateway.name, before=before, after=after
-    )
+def _publish(row: GatewayRouting | BgpNeighbour) -> None:
     defer(site_routes_refresh, [row.gateway_id])
     defer(with_peers_mark, [row.gateway_id])
 

@@ -26,8 +26,7 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.notations import with_prefix_length
 from nfvportal.common.inputs.records import prefix
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
 
 FIELDS: Final = ("prefix", "via", "is_offered")
 
@@ -41,18 +40,12 @@ def route_save(*, row: StaticRoute, fields: Mapping[str, Any], actor: Actor) -> 
     """
     with validation_reported(row):
         routing_lock()
-        before = _audited(row) if row.pk else None
-        if before and fields.get("gateway", row.gateway) != row.gateway:
-            raise InvalidInputError("gateway", "cannot be changed")
-        for name, value in fields.items():
-            setattr(row, name, value)
-        _clean(row)
-        if before != _audited(row):
-            row.save(update_fields=FIELDS if before else None)
-            _publish(row, before, _audited(row), actor)
-            row.refresh_from_db(fields=["accepted", "rejected"])
-            if row.rejected:
-                raise InvalidInputError("prefix", f"cannot be offered: {row.rejected[row.prefix]}")
+        _clean(with_fields(row, fields, fixed=["gateway"]))
+        row.save(update_fields=FIELDS if row.pk else None)
+        _publish(row)
+        row.refresh_from_db(fields=["accepted", "rejected"])
+        if row.rejected:
+            raise InvalidInputError("prefix", f"cannot be offered: {row.rejected[row.prefix]}")
     return row
 
 
@@ -69,7 +62,7 @@ def route_delete(*, row: StaticRoute, actor: Actor) -> None:
     ]
     former_networks_keep(lost)
     other_branches_mark(lost)
-    _publish(row, _audited(row), None, actor)
+    _publish(row)
 
 
 def _clean(row: StaticRoute) -> None:
@@ -116,13 +109,7 @@ def _clean(row: StaticRoute) -> None:
     fields_clean(row)
 
 
-def _audited(row: StaticRoute) -> dict[str, Any]:
-    return {name: getattr(row, name) for name in FIELDS}
-
-
-def _publish(row: StaticRoute, before: Any, after: Any, actor: Actor) -> None:
-    action = f"wan.static_route_{'create' if before is None else 'delete' if after is None else 'update'}"
-    audit_record(actor=actor, action=action, subject=row.gateway.name, before=before, after=after)
+def _publish(row: StaticRoute) -> None:
     site_routes_refresh([row.gateway_id])
     with_peers_mark([row.gateway_id])
     policy_users_mark([row.gateway_id])

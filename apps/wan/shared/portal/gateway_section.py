@@ -20,3 +20,7 @@ class GatewaySection(Section):
     def page_of(self, row: Any) -> str:
         """Return the site's page."""
         return f"/sites/{row.gateway.site_id}/{self.tab}"
+
+    def audit_subject(self, row: Any) -> str:
+        """Return the gateway's name."""
+        return str(row.gateway.name)

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from contextlib import suppress
 from ipaddress import IPv4Address
-from typing import Any, Final
+from typing import Final
 
 from django.db import transaction
 from django.db.models import Q
@@ -20,7 +20,6 @@ from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.audit.journal import journal, recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.events.services import event_publish
 from nfvportal.portal.fleet.southbound.sample_rows import Batch, keeps_limits, text
@@ -71,7 +70,7 @@ def standby_save(*, standby: Standby, actor: Actor) -> Standby:
         standby.addresses = ["=".join(each) for each in parse_shared("addresses", standby.addresses)]
         standby.save(update_fields=["device", "addresses", "router_id"] if stored else None)
         _election_record(standby)
-        _tell(stored, standby, actor)
+        _tell(standby, stored.device_id if stored else None)
     return standby
 
 
@@ -105,7 +104,7 @@ def standby_delete(*, standby: Standby, actor: Actor) -> None:
             raise InvalidInputError("device", words)
     with transaction.atomic():
         alarm_clear(kind=BOTH_ACTIVE, key=f"device:{standby.gateway_id}")
-        _tell(standby, None, actor)
+        _tell(standby)
         standby.delete()
 
 
@@ -129,29 +128,12 @@ def _check(standby: Standby) -> None:
         raise InvalidInputError("device", f"{device} already belongs to a site pair")
 
 
-def _tell(before: Standby | None, after: Standby | None, actor: Actor) -> None:
-    """Tell the audit log, devices and pages of a change."""
-    rows = [each for each in (before, after) if each]
-    action = "create" if before is None else "delete" if after is None else "update"
-    subject = rows[0].gateway.name
-    audit_record(
-        actor=actor,
-        action=f"wan.standby_{action}",
-        subject=subject,
-        before=_fields(before),
-        after=_fields(after),
-    )
-    devices_mark([rows[0].gateway_id, *(each.device_id for each in rows)])
-    pairs = pairs_of_device(rows[0].gateway)
+def _tell(standby: Standby, former_device_id: int | None = None) -> None:
+    """Tell devices and pages of a change."""
+    devices_mark([standby.gateway_id, standby.device_id, former_device_id])
+    pairs = pairs_of_device(standby.gateway)
     with_standbys_mark([pair.gateway_a_id for pair in pairs])
     announce_pairs(pairs)
-
-
-def _fields(standby: Standby | None) -> dict[str, Any] | None:
-    if standby is None:
-        return None
-    configured = {"router_id": standby.router_id} if standby.router_id else {}
-    return {"device": str(standby.device or ""), "addresses": standby.addresses, **configured}
 
 
 def turn_take(*, event: Event) -> None:

@@ -18,6 +18,7 @@ class Uplinks(GatewaySection):
     """The Internet uplinks of gateways. An export omits those below tunnels, whose links describe them."""
 
     serializer = GatewayUplinkSerializer
+    audit = "wan.uplink"
     key = ("gateway", "interface")
     is_implied = True
     manual = "wan/guide.md#add-or-remove-an-uplink"
@@ -40,6 +41,10 @@ class Uplinks(GatewaySection):
     def delete(self, row: Uplink) -> None:
         """Delete with an audit entry."""
         uplink_delete(uplink=row, actor=self.actor)
+
+    def audit_subject(self, row: Uplink) -> str:
+        """Return its gateway and port."""
+        return str(row)
 
     def is_exported(self, row: Uplink) -> bool:
         """Whether no link describes it."""

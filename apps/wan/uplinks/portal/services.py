@@ -27,7 +27,6 @@ from nfvportal.common.inputs.config_text import interface_of
 from nfvportal.plugins import PortUse
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.base.bulk_sql import grouped, rows_insert
 from nfvportal.portal.inventory.models import Device, Interface, Link
 from nfvportal.portal.inventory.ports import ports_check
@@ -42,7 +41,7 @@ def uplink_save(*, uplink: Uplink, fields: Mapping[str, Any], actor: Actor) -> U
         InvalidInputError: names the field.
     """
     with transaction.atomic():
-        before = _audited(uplink) if uplink.pk else None
+        before = uplink.provider_values if uplink.pk else None
         if before:
             for name, value in (("gateway", uplink.gateway), ("interface", uplink.interface.name)):
                 if fields.get(name, value) != value:
@@ -54,19 +53,12 @@ def uplink_save(*, uplink: Uplink, fields: Mapping[str, Any], actor: Actor) -> U
         with validation_reported(uplink):
             fields_clean(uplink)
             uplink.save(update_fields=PROVIDER_FIELDS if before else None)
-        gateway, after = uplink.gateway, _audited(uplink)
+        gateway, after = uplink.gateway, uplink.provider_values
         if not WanSettings.objects.filter(gateway=gateway).exists():
             wan_settings_save(settings=WanSettings(), fields={"gateway": gateway}, actor=actor)
         if before != after:
-            changed = {
-                name: getattr(uplink, name)
-                for name in PROVIDER_FIELDS
-                if before and before[name] != after[name]
-            }
-            if changed:
+            if changed := {name: after[name] for name in after if before and before[name] != after[name]}:
                 Link.objects.filter(wan__uplink=uplink).update(**changed)
-            action = f"wan.uplink_{'update' if before else 'create'}"
-            audit_record(actor=actor, action=action, subject=str(uplink), before=before, after=after)
             _publish(gateway)
     return uplink
 
@@ -104,9 +96,7 @@ def uplink_delete(*, uplink: Uplink, actor: Actor) -> None:
         raise InvalidInputError(
             "", f"carries the link {tunnel.link}; take that out of site pair {tunnel.pair} first"
         )
-    before = _audited(uplink)
     _delete([uplink])
-    audit_record(actor=actor, action="wan.uplink_delete", subject=str(uplink), before=before, after=None)
     _publish(uplink.gateway)
 
 
@@ -215,8 +205,3 @@ def _publish(gateway: Device) -> None:
     _pairs_follow(gateway.pairs_b.all())
     with_peers_mark([gateway.pk])
     announce_pairs(gateway.pairs_a.all())
-
-
-def _audited(uplink: Uplink) -> dict[str, Any]:
-    cost = uplink.cost_per_gb
-    return uplink.provider_values | {"cost_per_gb": None if cost is None else float(cost)}

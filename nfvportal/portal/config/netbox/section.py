@@ -18,6 +18,7 @@ class Sources(Section):
     """NetBox servers to import from, each with its filters and schedule."""
 
     serializer = NetBoxSourceSerializer
+    audit = "netbox.source"
     secrets = bound_secrets = ("token",)
     unordered = ("tags", "sites", "tenants", "statuses")
     bound_to = ("url",)

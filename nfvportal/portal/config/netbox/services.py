@@ -11,10 +11,9 @@ from django.db import transaction
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.config.netbox.client import api_url, authorization, tls_context
 from nfvportal.portal.config.netbox.models import Source
-from nfvportal.portal.inventory.services import validation_reported
+from nfvportal.portal.inventory.services import validation_reported, with_fields
 
 # Without the token, which is never shown.
 EDITABLE: Final = (
@@ -50,8 +49,7 @@ def source_save(*, source: Source, fields: Mapping[str, Any], actor: Actor) -> S
     """
     with validation_reported(source):
         stored = Source.objects.select_for_update().filter(pk=source.pk).first()
-        for name, value in fields.items():
-            setattr(source, name, value)
+        with_fields(source, fields)
         source.token = fields.get("token") or (stored.token if stored else "")
         source_check(source)
         # Otherwise an administrator could read the stored token by pointing the source at another server.
@@ -61,13 +59,6 @@ def source_save(*, source: Source, fields: Mapping[str, Any], actor: Actor) -> S
         source.save(update_fields=[*EDITABLE, "token", "scheduled_at"] if stored else None)
         if source.interval_s is None:
             alarms_clear_where(about=alarm_key(source))
-        audit_record(
-            actor=actor,
-            action=f"netbox.source_{'update' if stored else 'create'}",
-            subject=source.name,
-            before=_audited(stored) if stored else None,
-            after={**_audited(source), "has_new_token": not stored or stored.token != source.token},
-        )
     return source
 
 
@@ -75,18 +66,11 @@ def source_save(*, source: Source, fields: Mapping[str, Any], actor: Actor) -> S
 def source_delete(*, source: Source, actor: Actor) -> None:
     """Delete a source. The objects that it imported stay."""
     with transaction.atomic():
-        before, key = _audited(source), alarm_key(source)
+        key = alarm_key(source)
         source.delete()  # waits for a sweep that could still report the alarm
         alarms_clear_where(about=key)
-        audit_record(
-            actor=actor, action="netbox.source_delete", subject=source.name, before=before, after=None
-        )
 
 
 def alarm_key(source: Source) -> str:
     """Return the key of a source's alarm."""
     return f"netbox_source:{source.pk}"
-
-
-def _audited(source: Source) -> dict[str, Any]:
-    return {name: getattr(source, name) for name in EDITABLE}
