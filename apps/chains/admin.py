@@ -4,22 +4,18 @@ Chains are changed where they are drawn: that keeps every version and tells whoe
 """
 
 from django.contrib import admin
-from django.core.exceptions import ValidationError
 from django.forms import ModelForm
 from django.http import HttpRequest
 
-from apps.chains.formats.definition import service_parse
-from apps.chains.formats.plan_json import profile_parse, profile_to_json
 from apps.chains.models import Chain, ChainPlacement, ChainRevision, Deployment, NfType, Plan
-from apps.chains.services.nf_types import nf_type_delete
-from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.guarded_admin import GuardedAdmin
 from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
+from nfvportal.portal.audit.journal import section_of
 from nfvportal.portal.web.pages.json_field import StrictJSONField
 
 
 class NfTypeForm(ModelForm[NfType]):
-    """A type, with the checks that REST makes."""
+    """A type. Its section checks it."""
 
     profile = StrictJSONField()
     service = StrictJSONField()
@@ -27,20 +23,6 @@ class NfTypeForm(ModelForm[NfType]):
     class Meta:
         model = NfType
         fields = ("slug", "title", "description", "profile", "service", "provenance", "implementation")
-
-    def clean_profile(self) -> dict[str, object]:
-        """Refuse what is no profile."""
-        try:
-            return profile_to_json(profile_parse("profile", self.cleaned_data["profile"]))
-        except InvalidInputError as error:
-            raise ValidationError(str(error)) from error
-
-    def clean_service(self) -> dict[str, object]:
-        """Refuse what is no service time."""
-        try:
-            return dict(service_parse("service", self.cleaned_data["service"]))
-        except InvalidInputError as error:
-            raise ValidationError(str(error)) from error
 
 
 @admin.register(NfType)
@@ -57,10 +39,10 @@ class NfTypeAdmin(GuardedAdmin):
         return ("slug",) if obj is not None else ()
 
     def save_model(self, request: HttpRequest, obj: NfType, form: ModelForm[NfType], change: bool) -> None:
-        """Save as a new version."""
-        obj.version = obj.version + 1 if change else 1
-        obj.updated_by = request.user.get_username()
-        super().save_model(request, obj, form, change)
+        """Save through the section."""
+        section = section_of(NfType, request.user)
+        stored = section.rows().get(pk=obj.pk) if change else None
+        obj.pk = section.write([(stored, form.cleaned_data)])[0].pk
 
     def has_delete_permission(self, request: HttpRequest, obj: NfType | None = None) -> bool:
         """Built-in types stay; those that a chain uses are kept by the service."""
@@ -68,10 +50,6 @@ class NfTypeAdmin(GuardedAdmin):
             return False
         is_used = Chain.objects.filter(definition__nfs__contains=[{"type": obj.slug}]).exists()
         return not is_used and super().has_delete_permission(request, obj)
-
-    def delete_model(self, request: HttpRequest, obj: NfType) -> None:
-        """Delete through the service, with its audit entry."""
-        nf_type_delete(slug=obj.slug, actor=request.user)
 
 
 @admin.register(Chain)

@@ -64,7 +64,7 @@ from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.accounts.sealing import SECRET
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.schema import object_schema
-from nfvportal.portal.config.section import Data, Edit, FieldPath, Section
+from nfvportal.portal.config.section import Data, Edit, FieldPath, Section, Services
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import with_fields
@@ -147,6 +147,7 @@ class AttachmentPoints(Section):
     """The interfaces and options of classifiers."""
 
     serializer = AttachmentPointSerializer
+    services = Services(attachment_save, attachment_delete)
     audit = "chains.attachment"
     key = ("device",)
     key_lookup = "device__name"
@@ -191,10 +192,6 @@ class AttachmentPoints(Section):
             self.warnings.append(f"{wanted.device.name} is routed, not transparent: {use.port} {use.purpose}")
             fields = {**fields, "mode": AttachmentMode.ROUTED.value, "propagates_link_state": False}
         return self.save(row, fields)
-
-    def delete(self, row: AttachmentPoint) -> None:
-        """Delete one that carries no chain."""
-        attachment_delete(point=row, actor=self.actor)
 
     def follow_rename(self, section: str, old: Data, name: str) -> Iterator[Edit]:
         """A renamed network skips the chains only if it did before."""
@@ -257,6 +254,7 @@ class RuleSets(Section):
     """Suricata rule sets: their sources and rollout settings. Uploaded rules are not configuration."""
 
     serializer = RuleSetSerializer
+    services = Services(rule_set_save, rule_set_delete)
     audit = "chains.rule_set"
     unrecorded = ("url",)
     manual = "chains/suricata.md"
@@ -265,14 +263,6 @@ class RuleSets(Section):
     def rows(self) -> QuerySet[RuleSet]:
         """Return all rule sets."""
         return RuleSet.objects.all()
-
-    def save(self, row: RuleSet | None, fields: Data) -> RuleSet:
-        """Create or change a rule set."""
-        return rule_set_save(row=row or RuleSet(), fields=fields, actor=self.actor)
-
-    def delete(self, row: RuleSet) -> None:
-        """Delete one that no chain uses."""
-        rule_set_delete(row=row, actor=self.actor)
 
     def page_of(self, row: Any) -> str:
         """Return the page of rule sets."""
@@ -287,6 +277,7 @@ class SignatureOverrides(Section):
     """Suricata signatures that are disabled, or that alert or drop contrary to their rules."""
 
     serializer = SignatureOverrideSerializer
+    services = Services(override_save, override_delete)
     audit = "chains.signature_override"
     key = ("chain", "sid")
     reads, writes = Role.VIEWER, Role.OPERATOR
@@ -295,14 +286,6 @@ class SignatureOverrides(Section):
     def rows(self) -> QuerySet[SignatureOverride]:
         """Return all overrides."""
         return SignatureOverride.objects.all()
-
-    def save(self, row: SignatureOverride | None, fields: Data) -> SignatureOverride:
-        """Create or change an override."""
-        return override_save(row=row or SignatureOverride(), fields=fields, actor=self.actor)
-
-    def delete(self, row: SignatureOverride) -> None:
-        """Delete an override."""
-        override_delete(row=row, actor=self.actor)
 
     def page_of(self, row: Any) -> str:
         """Return the page of rule sets."""

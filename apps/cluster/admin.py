@@ -3,11 +3,9 @@
 from typing import Any
 
 from django.contrib import admin
-from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponseRedirect
 
 from apps.cluster.models import Cluster, ClusterMember
-from apps.cluster.services.clusters import cluster_delete
 from nfvportal.portal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
 
 
@@ -27,15 +25,6 @@ class ClusterAdmin(MovedAdmin):
         if row is not None and hasattr(row, "deployment"):
             return HttpResponseRedirect(f"/cluster/{row.pk}/")
         return super().changeform_view(request, object_id, *args, **kwargs)
-
-    def delete_model(self, request: HttpRequest, obj: Cluster) -> None:
-        """Delete with an audit entry."""
-        cluster_delete(cluster=obj, actor=request.user)
-
-    def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Cluster]) -> None:
-        """Delete several with an audit entry each."""
-        for cluster in queryset:
-            cluster_delete(cluster=cluster, actor=request.user)
 
 
 @admin.register(ClusterMember)

@@ -10,27 +10,25 @@ from django.db.models import QuerySet
 from django.forms.models import BaseInlineFormSet
 from django.http import HttpRequest
 
-from apps.wan.pairs.portal.checks import avoids_check, links_check
-from apps.wan.pairs.portal.drafts import Draft, Subnet
+from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.models import FailoverEvent, MapEpoch, SitePair, VirtualSubnet, WanLink
 from apps.wan.pairs.portal.services import (
     OWN_FIELDS,
-    pair_delete,
     pair_save,
 )
-from apps.wan.pairs.portal.subnets import automatic_add, subnets_check
 from apps.wan.shared.portal.kernel_warnings import enabling_warnings, pair_needs
-from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.read_only import ReadOnlyAdmin
 from nfvportal.portal.inventory.kernel_needs import KernelWarningForm
 from nfvportal.portal.inventory.models import Link
 from nfvportal.portal.inventory.tables.table_admin import TableAdmin
 
-_FIELD = re.compile(r"\w+\[(\d+)\]\.?(\w*)")
+_FIELD = re.compile(r"(\w+)\[(\d+)\]\.?(\w*)")
 
 
 class PartFormSet(BaseInlineFormSet[Any, SitePair, Any]):
-    """Rows of a site pair, checked together once each is good for itself; what is wrong is said where it was typed."""
+    """Rows of a site pair. ``part`` is their field in the service's errors."""
+
+    part: str
 
     def wanted(self) -> list[Any]:
         """Return the forms whose rows shall be there."""
@@ -41,39 +39,28 @@ class PartFormSet(BaseInlineFormSet[Any, SitePair, Any]):
         ]
 
     def clean(self) -> None:
-        """Run the service's checks, unless the pair itself is not known yet."""
+        """Show what the service has refused at the row where it was typed."""
         super().clean()
-        if any(self.errors) or not (self.instance.gateway_a_id and self.instance.gateway_b_id):
-            return
-        try:
-            self.check()
-        except InvalidInputError as error:
-            place = _FIELD.fullmatch(error.field)
-            if place is None:
-                raise forms.ValidationError(error.limit) from error
-            self.wanted()[int(place[1])].add_error(place[2] or "link", error.limit)
-
-    def check(self) -> None:
-        """Raise ``InvalidInputError`` for rows that the pair cannot have."""
+        refusal = getattr(self.instance, "refusal", None)
+        if refusal and (place := _FIELD.fullmatch(refusal.field)) and place[1] == self.part:
+            for form in self.wanted()[int(place[2]) :][:1]:
+                form.add_error(place[3] or "link", refusal.limit)
 
 
 class LinkFormSet(PartFormSet):
     """The links of a pair."""
 
+    part = "links"
+
     def values(self) -> list[Link]:
         """Return the links that were chosen."""
         return [form.instance.link for form in self.wanted()]
 
-    def check(self) -> None:
-        """See the service."""
-        draft = Draft(self.instance, self.values())
-        links_check([draft])
-        avoids_check(draft)
-        self.instance.chosen_links = self.values()
-
 
 class SubnetFormSet(PartFormSet):
     """The virtual subnets of a pair."""
+
+    part = "virtual_subnets"
 
     def add_fields(self, form: Any, index: int | None) -> None:
         """Offer the pair's own links as homes."""
@@ -88,14 +75,6 @@ class SubnetFormSet(PartFormSet):
         return [
             Subnet(row.index, row.prefix, row.is_default, row.home.link if row.home else None) for row in rows
         ]
-
-    def check(self) -> None:
-        """See the service; homes are chosen among the links that are there."""
-        values = self.values()
-        links = [*self.instance.chosen_links, *(subnet.home for subnet in values if subnet.home)]
-        drafts = [Draft(self.instance, links, values)]
-        automatic_add(drafts)
-        subnets_check(drafts)
 
 
 class LinkInline(admin.TabularInline[WanLink, SitePair]):
@@ -148,21 +127,12 @@ class SitePairAdmin(TableAdmin):
         """Wait for links and subnets."""
 
     def save_related(self, request: HttpRequest, form: Any, formsets: Any, change: bool) -> None:
-        """Save the pair with its links and subnets, with an audit entry. A home whose link went is planned anew."""
+        """Save the pair with its links and subnets. A home whose link went is planned anew."""
         for formset in formsets:
             formset.save(commit=False)  # only notes what changed, for the admin's own history
         links, subnets = (formset.values() for formset in formsets)
         subnets = [subnet if subnet.home in links else replace(subnet, home=None) for subnet in subnets]
         pair_save(pair=form.instance, links=links, subnets=subnets, actor=request.user)
-
-    def delete_model(self, request: HttpRequest, obj: SitePair) -> None:
-        """Delete with an audit entry."""
-        pair_delete(pair=obj, actor=request.user)
-
-    def delete_queryset(self, request: HttpRequest, queryset: QuerySet[SitePair]) -> None:
-        """Delete several with an audit entry each."""
-        for pair in queryset:
-            pair_delete(pair=pair, actor=request.user)
 
 
 @admin.register(MapEpoch)

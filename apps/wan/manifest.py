@@ -94,7 +94,6 @@ MANIFEST = AppManifest(
         "site-pairs": CsvTable(
             "apps.wan.pairs.portal.serializers:SitePairSerializer",
             "apps.wan.gateway.portal.specs:described_pairs",
-            save="apps.wan.pairs.portal.services:pair_fields_save",
         )
     },
     tile="apps.wan.overview:tile",

@@ -330,13 +330,14 @@ class CsvTable:
     Args:
         serializer: its REST serializer.
         rows: ``() -> queryset`` with everything that the serializer needs.
-        save: ``(entity, fields, actor) -> entity``, for validated values.
+        save: ``(entity, fields, actor) -> entity``, for validated values. By default, the section of its model
+            saves the rows.
         key: the columns that identify a row.
     """
 
     serializer: str
     rows: str
-    save: str = "nfvportal.portal.inventory.services:fields_save"
+    save: str = ""
     key: tuple[str, ...] = ("name",)
 
 

@@ -1,10 +1,8 @@
 """REST of attachment points, and of rolling a chain out to many of them."""
 
-from collections.abc import Mapping
 from typing import Any
 
 from django.contrib.auth.models import User
-from django.db.models import QuerySet
 from drf_spectacular.utils import extend_schema
 from rest_framework import serializers
 from rest_framework.decorators import action
@@ -15,7 +13,7 @@ from rest_framework.viewsets import GenericViewSet
 from apps.chains.api.plan_views import JOB_ANSWER
 from apps.chains.models import AttachmentPoint
 from apps.chains.services import rollouts
-from apps.chains.services.attachments import EDITABLE, attachment_delete, attachment_save
+from apps.chains.services.attachments import EDITABLE
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.jobs import stages
 from nfvportal.portal.jobs.api.serializers import JobSerializer
@@ -52,18 +50,6 @@ class AttachmentPointViewSet(EditViewSet):
 
     serializer_class = AttachmentPointSerializer
     permission_classes = (ViewerReadsAdminWrites,)
-
-    def get_queryset(self) -> QuerySet[AttachmentPoint]:
-        """Return all attachment points."""
-        return AttachmentPoint.objects.select_related("device")
-
-    def save_fields(self, entity: AttachmentPoint, fields: Mapping[str, Any]) -> AttachmentPoint:
-        """Save through the service."""
-        return attachment_save(point=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: AttachmentPoint) -> None:
-        """Delete through the service."""
-        attachment_delete(point=entity, actor=self.request.user)
 
 
 class RolloutSerializer(StrictSerializer):

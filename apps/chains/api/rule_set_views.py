@@ -1,6 +1,6 @@
 """REST of Suricata rule sets, their versions, and overrides of signatures."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any
 
 from django.conf import settings
@@ -74,18 +74,6 @@ class RuleSetViewSet(EditViewSet):
     serializer_class = RuleSetSerializer
     permission_classes = (AdminOnly,)
 
-    def get_queryset(self) -> QuerySet[RuleSet]:
-        """Return all rule sets."""
-        return RuleSet.objects.all()
-
-    def save_fields(self, entity: RuleSet, fields: Mapping[str, Any]) -> RuleSet:
-        """Save through the service."""
-        return rule_sets.rule_set_save(row=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: RuleSet) -> None:
-        """Delete through the service."""
-        rule_sets.rule_set_delete(row=entity, actor=self.request.user)
-
     @extend_schema(request=None, responses=JOB_ANSWER)
     @action(detail=True, methods=["post"])
     def fetch(self, request: Request, pk: str) -> Response:
@@ -130,15 +118,3 @@ class SignatureOverrideViewSet(EditViewSet):
 
     serializer_class = SignatureOverrideSerializer
     permission_classes = (ViewerReadsOperatorWrites,)
-
-    def get_queryset(self) -> QuerySet[SignatureOverride]:
-        """Return all overrides."""
-        return SignatureOverride.objects.all()
-
-    def save_fields(self, entity: SignatureOverride, fields: Mapping[str, Any]) -> SignatureOverride:
-        """Save through the service."""
-        return rule_sets.override_save(row=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: SignatureOverride) -> None:
-        """Delete through the service."""
-        rule_sets.override_delete(row=entity, actor=self.request.user)

@@ -68,7 +68,7 @@ def default_lan_interface(device: Device, mode: str) -> str:
 
 
 @recorded("point")
-def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor: Actor) -> AttachmentPoint:
+def attachment_save(point: AttachmentPoint, fields: Mapping[str, Any], actor: Actor) -> AttachmentPoint:
     """Create or change an attachment point. The device follows at once.
 
     Raises:
@@ -100,7 +100,7 @@ def attachment_save(*, point: AttachmentPoint, fields: Mapping[str, Any], actor:
 
 
 @recorded("point")
-def attachment_delete(*, point: AttachmentPoint, actor: Actor) -> None:
+def attachment_delete(point: AttachmentPoint, actor: Actor) -> None:
     """Delete an attachment point's settings. The device keeps its roles.
 
     Raises:

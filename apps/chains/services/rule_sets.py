@@ -42,7 +42,7 @@ def key_of(rule_set: RuleSet) -> str:
 
 @recorded("row")
 @transaction.atomic
-def rule_set_save(*, row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> RuleSet:
+def rule_set_save(row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> RuleSet:
     """Create or change a rule set. A new URL is fetched within a minute.
 
     Raises:
@@ -62,7 +62,7 @@ def rule_set_save(*, row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> R
 
 @recorded("row")
 @transaction.atomic
-def rule_set_delete(*, row: RuleSet, actor: Actor) -> None:
+def rule_set_delete(row: RuleSet, actor: Actor) -> None:
     """Delete a rule set with its versions. Raises ``InvalidInputError`` if a chain uses it."""
     if users := chains_using(row.name):
         raise InvalidInputError(
@@ -114,7 +114,7 @@ def rollout_start(*, row: RuleSet, version: RuleSetVersion | None, user: User | 
 
 @recorded("row")
 @transaction.atomic
-def override_save(*, row: SignatureOverride, fields: Mapping[str, Any], actor: Actor) -> SignatureOverride:
+def override_save(row: SignatureOverride, fields: Mapping[str, Any], actor: Actor) -> SignatureOverride:
     """Create or change an override; the servers reload their rules.
 
     Raises:
@@ -132,7 +132,7 @@ def override_save(*, row: SignatureOverride, fields: Mapping[str, Any], actor: A
 
 @recorded("row")
 @transaction.atomic
-def override_delete(*, row: SignatureOverride, actor: Actor) -> None:
+def override_delete(row: SignatureOverride, actor: Actor) -> None:
     """Give a signature its rule's action again."""
     row.delete()
     roles_mark(SERVER_ROLE)

@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from typing import Any
 
-from django.db.models import QuerySet
 from django.http import HttpResponse
 from django.utils.http import content_disposition_header
 from drf_spectacular.types import OpenApiTypes
@@ -16,14 +15,11 @@ from rest_framework.response import Response
 from apps.cluster.models import Deployment, DeploymentClient
 from apps.cluster.services import deployments
 from apps.cluster.services.deployment_clients import (
-    client_issue,
-    client_revoke,
-    client_update,
     connection_download,
 )
 from apps.cluster.services.restores import snapshot_request, snapshot_restore
 from apps.cluster.services.rotation import rotation_finish, rotation_start
-from apps.cluster.specs.deployments import deployment_list, deployment_status
+from apps.cluster.specs.deployments import deployment_status
 from apps.cluster.specs.p4 import p4_archive
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.rest.fields import PortField
@@ -176,19 +172,11 @@ class DeploymentViewSet(EditViewSet):
     permission_classes = (ViewerReadsAdminWrites,)
     serializer_class = ClusterDeploymentSerializer
 
-    def get_queryset(self) -> QuerySet[Deployment]:
-        """Return all deployments."""
-        return deployment_list()
-
     def save_fields(self, entity: Deployment, fields: Mapping[str, Any]) -> Deployment:
         """Deploy or change the cluster."""
         if not entity.pk:
             return deployments.deployment_create(**fields, actor=self.request.user)
         return deployments.deployment_update(deployment=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: Deployment) -> None:
-        """Stop the cluster."""
-        deployments.deployment_delete(deployment=entity, actor=self.request.user)
 
     @extend_schema(responses=ClusterDeploymentStatusSerializer)
     @action(detail=True)
@@ -256,20 +244,6 @@ class ClientViewSet(EditViewSet):
 
     permission_classes = (ViewerReadsAdminWrites,)
     serializer_class = ClusterClientSerializer
-
-    def get_queryset(self) -> QuerySet[DeploymentClient]:
-        """Return all clients."""
-        return DeploymentClient.objects.select_related("deployment__cluster")
-
-    def save_fields(self, entity: DeploymentClient, fields: Mapping[str, Any]) -> DeploymentClient:
-        """Issue credentials, or change the client."""
-        if entity.pk:
-            return client_update(client=entity, fields=fields, actor=self.request.user)
-        return client_issue(**fields, actor=self.request.user)
-
-    def delete_entity(self, entity: DeploymentClient) -> None:
-        """Revoke the credentials."""
-        client_revoke(client=entity, actor=self.request.user)
 
     @extend_schema(request=None, responses=OpenApiTypes.OBJECT)
     @action(detail=True, methods=["post"])

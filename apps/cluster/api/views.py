@@ -37,7 +37,7 @@ from apps.cluster.selectors import (
     control_line,
     protection_line,
 )
-from apps.cluster.services.clusters import SECRETS, cluster_delete, cluster_save
+from apps.cluster.services.clusters import SECRETS, cluster_save
 from apps.cluster.services.leaders import leader_ask
 from apps.cluster.services.protections import protection_apply, protection_plan, protection_undo
 from apps.cluster.services.relays import relays_apply, relays_undo
@@ -68,10 +68,6 @@ class ClusterViewSet(RouteActions, EditViewSet):
             setattr(entity, name, fields[name])
         secrets = {name: fields.get(name, "") for name in SECRETS}
         return cluster_save(cluster=entity, secrets=secrets, actor=self.request.user)
-
-    def delete_entity(self, entity: Cluster) -> None:
-        """Delete with an audit entry."""
-        cluster_delete(cluster=entity, actor=self.request.user)
 
     @extend_schema(responses=ClusterStateSerializer)
     @action(detail=True)

@@ -24,7 +24,6 @@ from nfvportal.portal.web.rest.views import EditViewSet, tagged
 class SliceViewSet(EditViewSet):
     """Network slices."""
 
-    queryset = Slice.objects.select_related("source", "destination")
     serializer_class = SliceSerializer
 
     def get_object(self) -> Any:

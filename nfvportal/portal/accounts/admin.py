@@ -9,7 +9,7 @@ from django.contrib import admin
 from django.contrib.auth.admin import GroupAdmin, UserAdmin
 from django.contrib.auth.models import Group, User
 from django.db import transaction
-from django.db.models import Model, QuerySet
+from django.db.models import Model
 from django.forms import model_to_dict
 from django.http import HttpRequest, HttpResponse
 
@@ -64,11 +64,6 @@ class AuditedAdmin(GuardedAdmin):
             recorder.watch([obj])
             self._record(request, obj, "delete", _fields(obj), None)
             obj.delete()
-
-    def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Any]) -> None:
-        """Delete several with an audit entry each."""
-        for obj in queryset:
-            self.delete_model(request, obj)
 
     def _record(self, request: HttpRequest, obj: Model, verb: str, before: Any, after: Any) -> None:
         action = f"accounts.{obj._meta.model_name}_{verb}"

@@ -1,17 +1,18 @@
-"""Admin forms that detect conflicts and take part in the list of changes."""
+"""Admin forms that detect conflicts, show what a service refuses, and take part in the list of changes."""
 
 from typing import Any, Final
 
-from django import forms
 from django.contrib import admin, messages
-from django.db.models import Model
+from django.db.models import Model, QuerySet
 from django.forms.models import model_to_dict
 from django.http import HttpRequest
 from django.utils.crypto import salted_hmac
 
-from nfvportal.portal.audit.journal import current_recorder, journal
+from nfvportal.common.errors import InvalidInputError
+from nfvportal.portal.audit.journal import current_recorder, journal, section_of
 
 VERSION: Final = "_version"
+_REFUSAL: Final = "service_refusal"
 CONFLICT: Final = (
     "This object has changed since you opened it, so nothing was saved. "
     "Open it again in another tab, and repeat your changes there."
@@ -27,8 +28,12 @@ class GuardedAdmin(admin.ModelAdmin[Any]):
         """Make one change set of all that a form saves."""
         if request.method != "POST":
             return super().changeform_view(request, *args, **kwargs)
-        with journal(request.user) as recorder:
-            response = super().changeform_view(request, *args, **kwargs)
+        try:
+            with journal(request.user) as recorder:
+                response = super().changeform_view(request, *args, **kwargs)
+        except InvalidInputError as error:
+            setattr(request, _REFUSAL, error)
+            return super().changeform_view(request, *args, **kwargs)
         for warning in recorder.warnings:
             messages.warning(request, warning)
         return response
@@ -52,11 +57,22 @@ class GuardedAdmin(admin.ModelAdmin[Any]):
         return super().log_addition(request, obj, message)
 
     def get_form(self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any) -> Any:
-        """Return a form that is never valid, if the request is stale."""
+        """Return a form that is never valid, if the request is stale or a service has just refused it."""
         form = super().get_form(request, obj, change=change, **kwargs)
-        if obj is None or VERSION not in request.POST or request.POST[VERSION] == self._version(obj):
-            return form
-        return type(form.__name__, (form,), {"clean": _reject})
+        refusal = getattr(request, _REFUSAL, None)
+        if obj is not None and VERSION in request.POST and request.POST[VERSION] != self._version(obj):
+            refusal = InvalidInputError("", CONFLICT)
+        return type(form.__name__, (form,), {"clean": _reject, "refusal": refusal}) if refusal else form
+
+    def delete_model(self, request: HttpRequest, obj: Any) -> None:
+        """Delete through the model's section."""
+        section_of(self.model, request.user).delete(obj)
+
+    def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Any]) -> None:
+        """Delete several as one change."""
+        with journal(request.user):
+            for obj in queryset:
+                self.delete_model(request, obj)
 
     def render_change_form(
         self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
@@ -78,5 +94,10 @@ class GuardedAdmin(admin.ModelAdmin[Any]):
         ).hexdigest()
 
 
-def _reject(form: forms.BaseForm) -> None:
-    raise forms.ValidationError(CONFLICT)
+def _reject(form: Any) -> None:
+    """Show the refusal, and leave it on the object for the inline rows that it may be about."""
+    form.instance.refusal = refusal = form.refusal
+    name = refusal.field.partition("[")[0].partition(".")[0]
+    form.add_error(
+        name if name in form.fields else None, refusal.limit if name == refusal.field else str(refusal)
+    )

@@ -14,6 +14,7 @@ from functools import wraps
 from pkgutil import resolve_name
 from typing import Any, ParamSpec, TypeVar
 
+from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
 from django.db.models import Model
 from django.http import HttpRequest, HttpResponse
@@ -58,6 +59,14 @@ def journal(actor: object = None, *, via: str = "", title: str = "") -> Iterator
 def current_recorder() -> Any:
     """Return the recorder of the open ``journal`` block, if there is one."""
     return _recorder.get()
+
+
+def section_of(model: type[Model], actor: object) -> Any:
+    """Return the ``config.section.Section`` that writes a model, for the layers below it."""
+    sections = resolve_name("nfvportal.portal.config.section")
+    for name in sections.section_names(model):
+        return sections.section_named(name, actor)
+    raise ImproperlyConfigured(f"{model._meta.label} has no configuration section")
 
 
 def recorded(

@@ -7,13 +7,14 @@ from nfvportal.portal.automation.api.serializers import AutomationRuleSerializer
 from nfvportal.portal.automation.models import Rule
 from nfvportal.portal.automation.secrets import is_same_destination, is_secret_argument
 from nfvportal.portal.automation.services import is_available, rule_delete, rule_save
-from nfvportal.portal.config.section import Data, FieldPath, Section
+from nfvportal.portal.config.section import Data, FieldPath, Section, Services
 
 
 class Rules(Section):
     """Automation rules: when an event matches, run an action."""
 
     serializer = AutomationRuleSerializer
+    services = Services(rule_save, rule_delete)
     audit = "automation.rule"
     takes_plain_secrets = True
     unordered = ("group_by",)
@@ -24,14 +25,6 @@ class Rules(Section):
     def rows(self) -> QuerySet[Rule]:
         """Return all rules."""
         return Rule.objects.select_related("owner")
-
-    def save(self, row: Rule | None, fields: Data) -> Rule:
-        """Create or update a rule."""
-        return rule_save(rule=row or Rule(), fields=fields, actor=self.actor)
-
-    def delete(self, row: Rule) -> None:
-        """Delete a rule."""
-        rule_delete(rule=row, actor=self.actor)
 
     def represent(self, row: Rule) -> Data:
         """Add the secrets, which the serializer hides."""

@@ -30,7 +30,7 @@ EDITABLE: Final = (
 
 @recorded("rule")
 @transaction.atomic
-def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
+def rule_save(rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
     """Create or change a rule, which from now on runs with the actor's permissions. Even a broken one can be disabled.
 
     Raises:
@@ -62,7 +62,7 @@ def rule_save(*, rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
 
 @recorded("rule")
 @transaction.atomic
-def rule_delete(*, rule: Rule, actor: AnyUser) -> None:
+def rule_delete(rule: Rule, actor: AnyUser) -> None:
     """Delete a rule. Its history stays, and undos that it scheduled still happen."""
     _check_actor(rule, actor)
     _publish(rule)

@@ -15,9 +15,9 @@ from nfvportal.portal.config.entries import entries_check
 from nfvportal.portal.config.outcome import ConfigError, Outcome, Problem
 from nfvportal.portal.config.pruning import Pruner
 from nfvportal.portal.config.references import Resolver
-from nfvportal.portal.config.related import MISSING
 from nfvportal.portal.config.saving import REJECTIONS, Saver, causes_of
 from nfvportal.portal.config.section import Actor, Key, Section, section_named
+from nfvportal.portal.web.rest.related import MISSING
 
 MAX_PASSES: Final = 8
 _ACTIONS: Final = ("create", "update", "delete")

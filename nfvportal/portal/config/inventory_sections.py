@@ -3,7 +3,6 @@
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import cached_property
 from typing import Any, Final
 
 from django import forms
@@ -44,17 +43,13 @@ class InventorySection(BatchSection):
 
     def save_all(self, changes: Sequence[tuple[Any | None, Data]]) -> Sequence[Model]:
         """Create or update objects."""
-        entities = [with_fields(row or self._model(), fields) for row, fields in changes]
+        entities = [with_fields(row or self.model(), fields) for row, fields in changes]
         entities_save(entities=entities, actor=self.actor)
         return entities
 
     def delete(self, row: Any) -> None:
         """Delete an object."""
         entity_delete(entity=row, actor=self.actor)
-
-    @cached_property
-    def _model(self) -> Any:
-        return self.rows().model
 
 
 class Sites(InventorySection):

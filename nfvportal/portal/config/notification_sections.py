@@ -8,7 +8,7 @@ from django.db.models import QuerySet
 from nfvportal.portal.accounts.access import Role, within_sites
 from nfvportal.portal.alarms.kinds import KINDS
 from nfvportal.portal.config.models import ChangeRecord
-from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.config.section import Data, Section, Services
 from nfvportal.portal.inventory.selectors import site_list, site_tags
 from nfvportal.portal.inventory.services import with_fields
 from nfvportal.portal.notices.api.serializers import (
@@ -147,6 +147,7 @@ class LogServers(Section):
     """The syslog server that takes drops, alerts, audit entries and events, and the IPFIX collector."""
 
     serializer = LogServerSerializer
+    services = Services(log_server_save, log_server_delete)
     audit = "notices.log_server"
     manual = "logs.md"
     loses = "undelivered records"
@@ -154,14 +155,6 @@ class LogServers(Section):
     def rows(self) -> QuerySet[LogServer]:
         """Return both."""
         return LogServer.objects.all()
-
-    def save(self, row: LogServer | None, fields: Data) -> LogServer:
-        """Create or change a server."""
-        return log_server_save(row=row or LogServer(), fields=fields, actor=self.actor)
-
-    def delete(self, row: LogServer) -> None:
-        """Delete a server."""
-        log_server_delete(row=row, actor=self.actor)
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return a large input for the certificate."""

@@ -20,7 +20,7 @@ from nfvportal.portal.base.bulk_sql import rows_insert
 from nfvportal.portal.config.entries import key_of
 from nfvportal.portal.config.masks import masks_replaced, snapshot
 from nfvportal.portal.config.models import ChangeRecord, ChangeSet
-from nfvportal.portal.config.section import Data, Section, SystemActor, section_named
+from nfvportal.portal.config.section import Data, Section, SystemActor, model_of, section_named, section_names
 from nfvportal.portal.inventory.bulk import batches
 from nfvportal.portal.inventory.held import held_devices
 from nfvportal.portal.notices.words import names_line
@@ -170,28 +170,20 @@ class Recorder:
 
     def _sections_of(self, model: type[Model]) -> list[str]:
         """The first one has the audit entries, so a process that only serves agents need not import the later ones."""
-        sections = registry().config_sections.items()
-        names = (name for name, target in sections if _model_of(name, target) is model)
-        return list(names if self.is_listed else islice(names, 1))
+        return list(islice(section_names(model), None if self.is_listed else 1))
 
     def _note_sites(self, name: str, pks: Collection[Any]) -> None:
         for pk, site_id in self._section(name).sites_of(pks) if self.is_listed else ():
             self._sites[name, pk].add(site_id)
 
     def _watch_dependents(self, model: type[Model], pks: Collection[Any]) -> None:
-        for other in dict.fromkeys(_model_of(*each) for each in registry().config_sections.items()):
+        for other in dict.fromkeys(model_of(*each) for each in registry().config_sections.items()):
             for field in (*other._meta.fields, *other._meta.many_to_many):
                 rule = getattr(field.remote_field, "on_delete", None)
                 if field.related_model is model and rule in (CASCADE, SET_NULL, None):
                     self.watch(
                         other._base_manager.filter(**{f"{field.name}__in": pks}), deletes=rule is CASCADE
                     )
-
-
-@cache
-def _model_of(name: str, target: str) -> type[Model]:
-    model: type[Model] = resolve_name(target)(name, SystemActor("")).rows().model
-    return model
 
 
 def _state_of(section: Section, row: Any) -> _State:

@@ -6,20 +6,18 @@ from typing import Any, Final
 
 from django.core.exceptions import ValidationError as ModelValidationError
 from django.db import DataError, IntegrityError, transaction
-from django.db.models import Model
 from rest_framework.exceptions import ValidationError
 from rest_framework.fields import get_error_detail
 
 from nfvportal.common.errors import InvalidInputError
-from nfvportal.portal.audit.journal import current_recorder
 from nfvportal.portal.config.bundle import Entry
 from nfvportal.portal.config.entries import is_unchanged, key_of, stored_data
 from nfvportal.portal.config.outcome import Change, Outcome, Problem
 from nfvportal.portal.config.references import Resolver, without_secrets
-from nfvportal.portal.config.related import related_loaded
 from nfvportal.portal.config.section import BatchSection, Data, Key, Section
 from nfvportal.portal.inventory.bulk import batch_write, batches
 from nfvportal.portal.web.rest.problems import field_errors
+from nfvportal.portal.web.rest.related import missing_reword
 
 REJECTIONS: Final = (InvalidInputError, ValidationError, ModelValidationError, IntegrityError, DataError)
 
@@ -59,6 +57,7 @@ class Saver:
         self.section, self.pending = section, dict(entries)
         self.problems: list[Problem] = []
         self._resolver, self._outcome = resolver, outcome
+        missing_reword(section.fields)
         if isinstance(section, BatchSection):  # an entry with a stored key is an update
             section.drop_unique_validators(section.key)
 
@@ -72,13 +71,9 @@ class Saver:
         with self.section.batch(len(writes)):
             # Updates come first: they may release a unique value that a new object takes.
             for batch in batches(sorted(writes, key=lambda write: write.row is None)):
-                updates = [write for write in batch if write.row is not None]
-                # Saving one object of any other section may change the next.
-                parts = [updates] if isinstance(self.section, BatchSection) else [[each] for each in updates]
-                with related_loaded(self.section, (write.data for write in batch)):
-                    for part in parts:
-                        self._write(part, self._update)
-                    self._write([write for write in batch if write.row is None], self._create)
+                for part in self.section.parts([write for write in batch if write.row is not None]):
+                    self._write(part, self._update)
+                self._write([write for write in batch if write.row is None], self._create)
                 step()
 
     def _write(self, writes: Sequence[_Write], save: Callable[[Sequence[_Write]], list[_Result]]) -> None:
@@ -107,19 +102,17 @@ class Saver:
         return writes
 
     def _update(self, writes: Sequence[_Write]) -> list[_Result]:
-        section, pks = self.section, [write.row.pk for write in writes if write.row]
-        rows = section.rows().filter(pk__in=pks)
+        section, pks = self.section, [str(write.row.pk) for write in writes if write.row]
         with transaction.atomic():
             # Omitted fields keep the values that they have now, not those at the start of the run.
-            locked = rows.model._base_manager.select_for_update(no_key=True).filter(pk__in=pks)
-            list(locked.order_by("pk").values("pk"))
-            current = {row.pk: row for row in rows.all()}
+            current = section.rows_locked(pks)
             if len(current) < len(pks):
                 raise InvalidInputError("", "was deleted during this run")
             before = [stored_data(section, current[pk]) for pk in pks]
-            current_recorder().remember(section.name, current.values())
-            self._save([(current[pk], write.data) for pk, write in zip(pks, writes, strict=True)])
-            current |= {row.pk: row for row in rows.all()}
+            section.write(
+                [(current[pk], write.data) for pk, write in zip(pks, writes, strict=True)], is_from_file=True
+            )
+            current |= {str(row.pk): row for row in section.rows().filter(pk__in=pks)}
             results = [
                 (write.entry, self._difference(write.entry, old, stored_data(section, current[pk])))
                 for write, pk, old in zip(writes, pks, before, strict=True)
@@ -140,8 +133,7 @@ class Saver:
 
     def _create(self, writes: Sequence[_Write]) -> list[_Result]:
         section, results = self.section, list[_Result]()
-        created = self._save([(None, write.data) for write in writes])
-        current_recorder().add(created)
+        created = section.write([(None, write.data) for write in writes], is_from_file=True)
         rows = {row.pk: row for row in section.rows().filter(pk__in=[row.pk for row in created])}
         for write, saved in zip(writes, created, strict=True):
             if saved.pk in rows:
@@ -150,13 +142,6 @@ class Saver:
             else:  # the entry describes the default, which needs no object
                 results.append((write.entry, None))
         return results
-
-    def _save(self, changes: Sequence[tuple[Any | None, Data]]) -> Sequence[Model]:
-        section = self.section
-        validated = ((row, section.validate(row, data)) for row, data in changes)
-        if isinstance(section, BatchSection):
-            return section.save_all(list(validated))
-        return [section.save_from_file(row, fields) for row, fields in validated]
 
     def _done(self, entry: Entry, change: Change | None) -> None:
         del self.pending[entry.key]

@@ -1,16 +1,17 @@
 """The base class of configuration sections.
 
 A section connects one list of a configuration document to the REST serializer and the services that the objects already
-have. The engine creates one instance per run, so an instance may cache what it reads.
+have. Files, pages, CSV, REST and the admin all save and delete through it. Each run or request has its own instance,
+which may therefore cache what it reads.
 """
 
 import dataclasses
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
 from pkgutil import resolve_name
-from typing import Any, ClassVar
+from typing import Any, ClassVar, NamedTuple, TypeVar
 from urllib.parse import urlencode
 
 from django import forms
@@ -23,10 +24,14 @@ from rest_framework.validators import UniqueValidator
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.accounts.access import AnyUser, Role, has_role, within_sites
+from nfvportal.portal.audit.journal import current_recorder, journal
+from nfvportal.portal.inventory.bulk import batches
 from nfvportal.portal.web.pages.form_layout import Step
+from nfvportal.portal.web.rest.related import related_loaded
 
 Data = dict[str, Any]
 Key = tuple[str, ...]
+Item = TypeVar("Item")
 FieldPath = tuple[str | int, ...]
 _RELATIONS = (serializers.RelatedField, serializers.ManyRelatedField, serializers.BaseSerializer)
 
@@ -62,14 +67,23 @@ class Edit:
     is_undo: bool = False
 
 
+class Services(NamedTuple):
+    """The functions that write a section's objects: ``save(row, fields, actor) -> row`` and ``delete(row, actor)``."""
+
+    save: Callable[[Any, Any, Any], Any]
+    delete: Callable[[Any, Any], None]
+
+
 class Section:
     """One list of objects in a configuration document.
 
-    A subclass sets ``serializer`` and implements ``rows``, ``save`` and ``delete``. All writes happen in one
-    transaction that a diff rolls back, so services must defer side effects with ``transaction.on_commit``.
+    A subclass sets ``serializer``, implements ``rows``, and either sets ``services`` or implements ``save`` and
+    ``delete``. All writes happen in one transaction that a diff rolls back, so services must defer side effects with
+    ``transaction.on_commit``.
 
     Attributes:
         serializer: the REST serializer. Its writable fields are the fields of the section.
+        services: those that ``save`` and ``delete`` call. A new object arrives as an empty row.
         audit: how its audit actions begin: ``wan.pair`` gives ``wan.pair_create``, ``_update`` and ``_delete``.
             Without it, the services write their own entries.
         key: the fields that identify an object.
@@ -109,6 +123,7 @@ class Section:
     """
 
     serializer: ClassVar[type[serializers.Serializer[Any]]]
+    services: ClassVar[Services]
     audit: ClassVar[str] = ""
     key: ClassVar[tuple[str, ...]] = ("name",)
     key_lookup: ClassVar[str] = ""
@@ -159,7 +174,40 @@ class Section:
         Raises:
             InvalidInputError: names the field, e.g. ``virtual_subnets[0].prefix``.
         """
-        raise NotImplementedError
+        saved: Model = self.services.save(row or self.model(), fields, self.actor)
+        return saved
+
+    def write(
+        self, changes: Sequence[tuple[Any | None, Data]], *, is_from_file: bool = False
+    ) -> Sequence[Model]:
+        """Validate and save pairs of a row and its data, as ``validate`` takes them, and note them in the journal.
+
+        Raises:
+            InvalidInputError, rest_framework.exceptions.ValidationError: ``batch_write`` finds the object at fault.
+        """
+        objects = [data for _, data in changes]
+        with journal(self.actor) as recorder, related_loaded(self.fields, objects, self.related):
+            recorder.watch(row for row, _ in changes)
+            validated = ((row, self.validate(row, data)) for row, data in changes)
+            if isinstance(self, BatchSection):
+                saved = self.save_all(list(validated))
+            else:
+                save = self.save_from_file if is_from_file else self.save
+                saved = [save(row, fields) for row, fields in validated]
+            recorder.add(saved)
+        return saved
+
+    def parts(self, updates: Sequence[Item]) -> Iterable[Sequence[Item]]:
+        """Divide updates into those whose rows may be read together. Saving one object may change the next."""
+        return batches(updates) if isinstance(self, BatchSection) else ([each] for each in updates)
+
+    def rows_locked(self, pks: Collection[Any]) -> dict[str, Any]:
+        """Lock objects for a change in the open journal, and return those that still exist by their ID as text."""
+        locked = self.model._base_manager.select_for_update(no_key=True).filter(pk__in=pks)
+        list(locked.order_by("pk").values("pk"))
+        rows = {str(row.pk): row for row in self.rows().filter(pk__in=pks)}
+        current_recorder().remember(self.name, rows.values())
+        return rows
 
     def save_from_file(self, row: Any | None, fields: Any) -> Model:
         """Save the entry of a file. Override it to convert what an earlier release exported, and ``save`` refuses."""
@@ -171,7 +219,7 @@ class Section:
         Raises:
             InvalidInputError: it cannot be deleted now.
         """
-        raise NotImplementedError
+        self.services.delete(row, self.actor)
 
     def undo_creation(self, row: Any) -> None:
         """Delete an object for a revert. Override it to end first what makes ``delete`` refuse."""
@@ -260,6 +308,11 @@ class Section:
         return None
 
     @cached_property
+    def model(self) -> Any:
+        """The class of its rows."""
+        return self.rows().model
+
+    @cached_property
     def fields(self) -> dict[str, Any]:
         """The serializer's writable fields in export order."""
         return {
@@ -297,15 +350,13 @@ class Section:
         """Return pairs of an object's primary key and the ID of one of its sites."""
         if not (pks and self.site_paths):
             return []
-        rows = (
-            self.rows().model._base_manager.filter(pk__in=pks).order_by().values_list("pk", *self.site_paths)
-        )
+        rows = self.model._base_manager.filter(pk__in=pks).order_by().values_list("pk", *self.site_paths)
         return [(pk, site) for pk, *sites in rows for site in sites if site is not None]
 
     @cached_property
     def noun(self) -> str:
         """What one object is called."""
-        return self.title or str(self.rows().model._meta.verbose_name)
+        return self.title or str(self.model._meta.verbose_name)
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return the form fields that replace derived ones, for an object with these values."""
@@ -377,6 +428,18 @@ def section_named(name: str, actor: Any) -> Section:
         raise InvalidInputError(name, "is not a section of an enabled app")
     section: Section = resolve_name(registry().config_sections[name])(name, actor)
     return section
+
+
+def section_names(model: type[Model]) -> Iterator[str]:
+    """Yield the sections that have rows of a model. Each is imported only when its turn comes."""
+    return (name for name, target in registry().config_sections.items() if model_of(name, target) is model)
+
+
+@cache
+def model_of(name: str, target: str) -> type[Model]:
+    """Return the model of an item of the manifests' ``config_sections``."""
+    model: type[Model] = resolve_name(target)(name, SystemActor("")).model
+    return model
 
 
 def object_url(section: str, pk: object = "add", **query: object) -> str:

@@ -23,7 +23,6 @@ from nfvportal.portal.inventory.tables.table_admin import (
     TypedFieldsAdmin,
     WordsField,
 )
-from nfvportal.portal.inventory.tunnel_ports import tunnel_ports_check
 
 STATUS_SYMBOLS = {"online": "●", "offline": "✕", "unknown": "○"}
 MAX_FILTER_CHOICES = 100
@@ -57,15 +56,6 @@ class AuditedAdmin(TableAdmin):
         """Name beforehand who would be left without any, as ``entity_delete`` does."""
         deleted, counts, needed, protected = super().get_deleted_objects(objs, request)
         return deleted, counts, needed, [*protected, *services.without_others(list(objs))]
-
-    def delete_model(self, request: HttpRequest, obj: Any) -> None:
-        """Delete with an audit entry."""
-        services.entity_delete(entity=obj, actor=request.user)
-
-    def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Any]) -> None:
-        """Delete several with an audit entry each."""
-        for obj in queryset:
-            self.delete_model(request, obj)
 
 
 class InterfaceInline(TypedFieldsAdmin, admin.TabularInline[Interface, Device]):
@@ -194,25 +184,10 @@ class InterfaceAdmin(AuditedAdmin):
         return super().get_search_results(request, queryset, search_term.replace(":", " "))
 
 
-class LinkForm(forms.ModelForm[Link]):
-    """A link."""
-
-    def clean(self) -> None:
-        """Refuse a port that one of its devices already has."""
-        super().clean()
-        values = {name: self.cleaned_data.get(name) for name in ("a", "b", "tunnel_port")}
-        if all(values.values()):
-            try:
-                tunnel_ports_check([Link(pk=self.instance.pk, **values)])
-            except InvalidInputError as error:
-                self.add_error(error.field, error.limit)
-
-
 @admin.register(Link)
 class LinkAdmin(AuditedAdmin):
     """Links."""
 
-    form = LinkForm
     csv_table = "links"
     list_display = (
         "name",

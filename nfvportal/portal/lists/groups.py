@@ -67,7 +67,7 @@ def _uses_of(reference: str) -> list[GroupUse]:
 
 
 @recorded("row")
-def group_save(*, row: RuleGroup, fields: Mapping[str, Any], actor: Actor) -> RuleGroup:
+def group_save(row: RuleGroup, fields: Mapping[str, Any], actor: Actor) -> RuleGroup:
     """Create or change a group, and update the devices that use it.
 
     Raises:
@@ -92,7 +92,7 @@ def group_save(*, row: RuleGroup, fields: Mapping[str, Any], actor: Actor) -> Ru
 
 @recorded("row")
 @transaction.atomic
-def group_delete(*, row: RuleGroup, actor: Actor) -> None:
+def group_delete(row: RuleGroup, actor: Actor) -> None:
     """Delete a group. Raises ``InvalidInputError`` if it is in use."""
     if titles := [use.title for use in _uses_of(row.reference)]:
         raise InvalidInputError("", f"{row.name} is used by {', '.join(titles[:5])}")

@@ -6,7 +6,7 @@ from django import forms
 from django.db.models import QuerySet
 
 from nfvportal.portal.accounts.access import Role
-from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.config.section import Data, Section, Services
 from nfvportal.portal.lists.api.views import BlockListSerializer, RuleGroupSerializer
 from nfvportal.portal.lists.groups import group_delete, group_save
 from nfvportal.portal.lists.models import BlockList, RuleGroup
@@ -21,6 +21,7 @@ class BlockLists(Section):
     """Lists of names for web filters, and of addresses for zone rules. Uploaded files are not configuration."""
 
     serializer = BlockListSerializer
+    services = Services(list_save, list_delete)
     audit = "lists.list"
     unrecorded = ("url",)
     unordered = ("countries",)
@@ -43,10 +44,6 @@ class BlockLists(Section):
             self.warnings += skipped_warnings(saved.current.skipped, saved.current.skipped_count)
         return saved
 
-    def delete(self, row: BlockList) -> None:
-        """Delete one that nothing uses."""
-        list_delete(row=row, actor=self.actor)
-
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return a large input for the entries."""
         return {
@@ -63,6 +60,7 @@ class RuleGroups(Section):
     """Addresses, host names or ports under one name, for zone rules, port forwards and the firewalls of chains."""
 
     serializer = RuleGroupSerializer
+    services = Services(group_save, group_delete)
     audit = "lists.group"
     reads = Role.VIEWER
     manual = "wan/rules.md#groups"
@@ -71,14 +69,6 @@ class RuleGroups(Section):
     def rows(self) -> QuerySet[RuleGroup]:
         """Return all groups."""
         return RuleGroup.objects.all()
-
-    def save(self, row: RuleGroup | None, fields: Data) -> RuleGroup:
-        """Create or change a group."""
-        return group_save(row=row or RuleGroup(), fields=fields, actor=self.actor)
-
-    def delete(self, row: RuleGroup) -> None:
-        """Delete one that nothing uses."""
-        group_delete(row=row, actor=self.actor)
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return a line for each entry."""

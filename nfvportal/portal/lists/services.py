@@ -35,7 +35,7 @@ def host_of(url: str) -> str:
 
 @recorded("row")
 @transaction.atomic
-def list_save(*, row: BlockList, fields: Mapping[str, Any], actor: Actor) -> BlockList:
+def list_save(row: BlockList, fields: Mapping[str, Any], actor: Actor) -> BlockList:
     """Create or change a list. Typed entries apply at once; a job reads any other source.
 
     Raises:
@@ -59,7 +59,7 @@ def list_save(*, row: BlockList, fields: Mapping[str, Any], actor: Actor) -> Blo
 
 @recorded("row")
 @transaction.atomic
-def list_delete(*, row: BlockList, actor: Actor) -> None:
+def list_delete(row: BlockList, actor: Actor) -> None:
     """Delete a list with its versions. Raises ``InvalidInputError`` if it is in use."""
     if uses := [use.title for use in uses_of(row.name) if not use.is_ending]:
         raise InvalidInputError("", f"{row.name} is used by {', '.join(uses[:5])}")

@@ -1,12 +1,8 @@
 """Recipients and the delivery log in the admin."""
 
-from typing import Any
-
 from django.contrib import admin
-from django.http import HttpRequest
 
 from nfvportal.portal.accounts.read_only import MovedAdmin, ReadOnlyAdmin
-from nfvportal.portal.notices import services
 from nfvportal.portal.notices.models import Notice, Recipient
 from nfvportal.portal.notices.selectors import notice_state
 
@@ -17,16 +13,6 @@ class RecipientAdmin(MovedAdmin):
 
     section = "recipients"
     list_display = ("name", "service", "address_shown", "severity", "delay_s", "only_untaken", "is_active")
-
-    def delete_model(self, request: HttpRequest, obj: Recipient) -> None:
-        """Delete one, with an audit entry."""
-        assert request.user.is_authenticated
-        services.entity_delete(entity=obj, actor=request.user)
-
-    def delete_queryset(self, request: HttpRequest, queryset: Any) -> None:
-        """Delete several."""
-        for obj in queryset:
-            self.delete_model(request, obj)
 
 
 @admin.register(Notice)

@@ -35,7 +35,7 @@ def alarm_key(row: LogServer) -> str:
 
 
 @recorded("row")
-def log_server_save(*, row: LogServer, fields: Mapping[str, Any], actor: Actor) -> LogServer:
+def log_server_save(row: LogServer, fields: Mapping[str, Any], actor: Actor) -> LogServer:
     """Create or change a server. A new one gets the records from now on.
 
     Raises:
@@ -57,7 +57,7 @@ def log_server_save(*, row: LogServer, fields: Mapping[str, Any], actor: Actor) 
 
 @recorded("row")
 @transaction.atomic
-def log_server_delete(*, row: LogServer, actor: Actor) -> None:
+def log_server_delete(row: LogServer, actor: Actor) -> None:
     """Delete a server. Gateways discard the records that wait for it."""
     alarm_clear(kind=NOT_DELIVERED, key=alarm_key(row))
     _devices_mark()

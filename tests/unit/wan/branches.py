@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from apps.wan.pairs.portal.models import MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.services import pair_change, pairs_save
 from nfvportal.portal.accounts.sealing import seal
 from nfvportal.portal.inventory.bulk import grown_tables_analyze
 from nfvportal.portal.inventory.desired_states import roles_mark
@@ -53,6 +54,11 @@ def lan_document(numbers: Sequence[int]) -> dict[str, Any]:
         document["wan.zone_policies"].append({"name": name, "rules": rules})
         document["wan.lan_settings"].append({"gateway": gateway, "zone_policy": name})
     return {"version": 1, **document}
+
+
+def pair_fields_save(*, entity, fields, actor):
+    """Save validated values of the REST shape."""
+    return pairs_save(changes=[pair_change(entity, fields)], actor=actor)[0]
 
 
 def device_make(site: str, name: str, role: str, **interfaces: Sequence[str]) -> Device:

@@ -4,8 +4,8 @@ import pytest
 
 from apps.wan.bonding.portal.selectors import BONDING_FIELDS
 from apps.wan.gateway.portal.specs import gateway_spec
-from apps.wan.pairs.portal.services import pair_fields_save
 from tests.support.people import session_client
+from tests.unit.wan.branches import pair_fields_save
 
 pytestmark = pytest.mark.django_db
 

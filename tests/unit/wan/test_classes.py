@@ -10,10 +10,10 @@ from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.history.portal.report import month_report
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.selectors import class_list, pair_list
-from apps.wan.pairs.portal.services import pair_fields_save
 from apps.wan.tasks import ingest_gateway_samples, reconcile
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.models import Link
+from tests.unit.wan.branches import pair_fields_save
 
 pytestmark = pytest.mark.django_db
 

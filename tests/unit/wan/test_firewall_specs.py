@@ -6,13 +6,13 @@ from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.lan.portal.models import LanSettings
 from apps.wan.lan.portal.services import lan_save
 from apps.wan.pairs.portal.branches import Uplink, branch_add
-from apps.wan.pairs.portal.services import pair_delete, pair_fields_save
+from apps.wan.pairs.portal.services import pair_delete
 from apps.wan.routing.portal.models import GatewayRouting
 from apps.wan.routing.portal.services import routing_save
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.config.services import config_apply
 from nfvportal.portal.inventory.models import DeviceMark
-from tests.unit.wan.branches import headquarters_make
+from tests.unit.wan.branches import headquarters_make, pair_fields_save
 
 pytestmark = pytest.mark.django_db
 REMOTE = "198.18.0.0/24"

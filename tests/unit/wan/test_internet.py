@@ -11,14 +11,13 @@ from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.pairs.portal.branches import Uplink, branch_add
 from apps.wan.pairs.portal.models import SitePair
 from apps.wan.pairs.portal.selectors import pair_list, pair_parts
-from apps.wan.pairs.portal.services import pair_fields_save
 from apps.wan.tasks import reconcile, reconcile_state
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import DesiredState, Device, Interface, Link
 from nfvportal.server import prepare
-from tests.unit.wan.branches import headquarters_make
+from tests.unit.wan.branches import headquarters_make, pair_fields_save
 
 pytestmark = pytest.mark.django_db
 

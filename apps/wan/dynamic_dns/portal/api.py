@@ -1,12 +1,9 @@
 """REST for dynamic DNS."""
 
-from collections.abc import Mapping
-from typing import Any
-
 from rest_framework import serializers
 
 from apps.wan.dynamic_dns.portal.models import DynamicDns
-from apps.wan.dynamic_dns.portal.services import FIELDS, dynamic_dns_delete, dynamic_dns_save
+from apps.wan.dynamic_dns.portal.services import FIELDS
 from apps.wan.routing.portal.api import GatewayRowViewSet
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.rest.strict import StrictModelSerializer
@@ -27,12 +24,3 @@ class DynamicDnsViewSet(GatewayRowViewSet):
     """The dynamic DNS names of gateways, each with the result of its last update."""
 
     serializer_class = DynamicDnsSerializer
-    queryset = DynamicDns.objects.select_related("gateway")
-
-    def save_fields(self, entity: DynamicDns, fields: Mapping[str, Any]) -> DynamicDns:
-        """Save with an audit entry."""
-        return dynamic_dns_save(row=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: DynamicDns) -> None:
-        """Delete with an audit entry."""
-        dynamic_dns_delete(row=entity, actor=self.request.user)

@@ -28,7 +28,7 @@ def _fields(row: DynamicDns) -> dict[str, Any]:
 
 
 @recorded("row")
-def dynamic_dns_save(*, row: DynamicDns, fields: Mapping[str, Any], actor: Actor) -> DynamicDns:
+def dynamic_dns_save(row: DynamicDns, fields: Mapping[str, Any], actor: Actor) -> DynamicDns:
     """Create or change it. A stored password is never sent to another server.
 
     Raises:
@@ -73,7 +73,7 @@ def _clean(row: DynamicDns) -> None:
 
 @recorded("row")
 @transaction.atomic
-def dynamic_dns_delete(*, row: DynamicDns, actor: Actor) -> None:
+def dynamic_dns_delete(row: DynamicDns, actor: Actor) -> None:
     """Stop the updates. The name keeps its last address."""
     DynamicDns.objects.filter(pk=row.pk).delete()
     with_standbys_mark([row.gateway_id])

@@ -14,7 +14,7 @@ from apps.wan.shared.portal.columns import steps_of
 from apps.wan.shared.portal.form_rows import gateway_rows
 from apps.wan.shared.portal.gateway_section import GatewaySection
 from apps.wan.shared.portal.kernel_warnings import gateway_warnings
-from nfvportal.portal.config.section import Data
+from nfvportal.portal.config.section import Data, Services
 from nfvportal.portal.web.pages.form_layout import Step
 
 
@@ -22,6 +22,7 @@ class Settings(GatewaySection):
     """Internet access and QoS of gateways. An export omits those of branches, whose site pairs show them."""
 
     serializer = WanSettingsSerializer
+    services = Services(wan_settings_save, wan_settings_delete)
     audit = "wan.wan_settings"
     key = ("gateway",)
     is_implied = True
@@ -41,15 +42,11 @@ class Settings(GatewaySection):
         return rows
 
     def save(self, row: WanSettings | None, fields: Data) -> WanSettings:
-        """Save with an audit entry, and warn of new options that the gateway cannot provide."""
+        """Save, and warn of new options that the gateway cannot provide."""
         before = gateway_warnings(row.gateway, row) if row else []
         settings = wan_settings_save(settings=row or WanSettings(), fields=fields, actor=self.actor)
         self.warnings += [each for each in gateway_warnings(settings.gateway, settings) if each not in before]
         return settings
-
-    def delete(self, row: WanSettings) -> None:
-        """Delete with an audit entry."""
-        wan_settings_delete(settings=row, actor=self.actor)
 
     def is_exported(self, row: Any) -> bool:
         """Whether no site pair shows them."""

@@ -31,7 +31,7 @@ def settings_fields(settings: WanSettings) -> dict[str, Any]:
 
 
 @recorded("settings")
-def wan_settings_save(*, settings: WanSettings, fields: Mapping[str, Any], actor: Actor) -> WanSettings:
+def wan_settings_save(settings: WanSettings, fields: Mapping[str, Any], actor: Actor) -> WanSettings:
     """Create or change a gateway's settings; fields that are left out stay.
 
     Raises:
@@ -66,7 +66,7 @@ def wan_settings_save(*, settings: WanSettings, fields: Mapping[str, Any], actor
 
 @recorded("settings")
 @transaction.atomic
-def wan_settings_delete(*, settings: WanSettings, actor: Actor) -> None:
+def wan_settings_delete(settings: WanSettings, actor: Actor) -> None:
     """Leave a gateway unmanaged and without QoS.
 
     Raises:

@@ -1,6 +1,5 @@
 """REST for IPsec peers."""
 
-from collections.abc import Mapping
 from typing import Any
 
 from drf_spectacular.utils import extend_schema_field
@@ -9,7 +8,7 @@ from rest_framework import serializers
 from apps.wan.formats.ipsec_spec import MAX_PEM
 from apps.wan.ipsec.portal.models import SECRETS, IpsecPeer
 from apps.wan.ipsec.portal.selectors import MESSAGES, STATES, tunnel_views
-from apps.wan.ipsec.portal.services import FIELDS, peer_delete, peer_save
+from apps.wan.ipsec.portal.services import FIELDS
 from apps.wan.routing.portal.api import GatewayRowViewSet
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.rest.strict import StrictModelSerializer
@@ -63,12 +62,3 @@ class IpsecPeerViewSet(GatewayRowViewSet):
     """IPsec peers of gateways, with the state of their tunnels."""
 
     serializer_class = IpsecPeerSerializer
-    queryset = IpsecPeer.objects.select_related("gateway")
-
-    def save_fields(self, entity: IpsecPeer, fields: Mapping[str, Any]) -> IpsecPeer:
-        """Save with an audit entry."""
-        return peer_save(peer=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: IpsecPeer) -> None:
-        """Delete with an audit entry."""
-        peer_delete(peer=entity, actor=self.request.user)

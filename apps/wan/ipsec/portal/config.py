@@ -4,7 +4,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from django import forms
-from django.db.models import QuerySet
 
 from apps.wan.ipsec.portal.api import IpsecPeerSerializer
 from apps.wan.ipsec.portal.models import SECRETS, IpsecPeer
@@ -13,7 +12,7 @@ from apps.wan.routing.portal.site_routes import routing_lock
 from apps.wan.shared.portal.gateway_section import GatewaySection
 from apps.wan.zones.engine.rules import names_in
 from nfvportal.portal.config.models import ChangeRecord
-from nfvportal.portal.config.section import Data
+from nfvportal.portal.config.section import Data, Services
 from nfvportal.portal.web.pages.form_layout import Step
 from nfvportal.portal.web.pages.widgets import ListField, SecretField
 
@@ -22,6 +21,7 @@ class IpsecPeers(GatewaySection):
     """Firewalls of other firms, and clouds, that a gateway reaches by IPsec."""
 
     serializer = IpsecPeerSerializer
+    services = Services(peer_save, peer_delete)
     audit = "wan.ipsec_peer"
     key = ("gateway", "name")
     fixed = ("gateway", "name")
@@ -49,21 +49,9 @@ class IpsecPeers(GatewaySection):
         Step("BGP", ("remote_as", "local_as", "inside_address", "second_inside_address"), "Optional."),
     )
 
-    def rows(self) -> QuerySet[IpsecPeer]:
-        """Return all peers."""
-        return IpsecPeer.objects.select_related("gateway")
-
     def represent(self, row: IpsecPeer) -> Data:
         """Add the write-only secrets."""
         return super().represent(row) | {name: row.secret(name) for name in SECRETS}
-
-    def save(self, row: IpsecPeer | None, fields: Data) -> IpsecPeer:
-        """Save the peer."""
-        return peer_save(peer=row or IpsecPeer(), fields=fields, actor=self.actor)
-
-    def delete(self, row: IpsecPeer) -> None:
-        """Delete with an audit entry."""
-        peer_delete(peer=row, actor=self.actor)
 
     @contextmanager
     def batch(self, count: int) -> Iterator[None]:

@@ -29,7 +29,7 @@ _SEALED: Final = tuple(f"{name}_sealed" for name in SECRETS)
 
 
 @recorded("peer")
-def peer_save(*, peer: IpsecPeer, fields: Mapping[str, Any], actor: Actor) -> IpsecPeer:
+def peer_save(peer: IpsecPeer, fields: Mapping[str, Any], actor: Actor) -> IpsecPeer:
     """Create or change a peer. A secret that the fields omit stays for as long as the peer uses it.
 
     Raises:
@@ -55,7 +55,7 @@ def peer_save(*, peer: IpsecPeer, fields: Mapping[str, Any], actor: Actor) -> Ip
 
 
 @recorded("peer")
-def peer_delete(*, peer: IpsecPeer, actor: Actor) -> None:
+def peer_delete(peer: IpsecPeer, actor: Actor) -> None:
     """Delete a peer. Its prefixes are then routed like any others."""
     with transaction.atomic():
         routing_lock()

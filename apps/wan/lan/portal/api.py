@@ -1,6 +1,5 @@
 """REST for the LAN of a site."""
 
-from collections.abc import Mapping
 from typing import Any
 
 from django.shortcuts import get_object_or_404
@@ -21,7 +20,7 @@ from apps.wan.lan.portal.models import (
     ZonePolicy,
 )
 from apps.wan.lan.portal.selectors import LanStatus, Status
-from apps.wan.lan.portal.services import TABLES, lan_delete, lan_save
+from apps.wan.lan.portal.services import TABLES
 from apps.wan.routing.portal.api import GatewayRowViewSet
 from apps.wan.zones.portal.selectors import rule_hits
 from nfvportal.portal.accounts.access import within_sites
@@ -93,57 +92,41 @@ class ZonePolicySerializer(StrictModelSerializer):
         fields = ("id", *TABLES[ZonePolicy].fields)
 
 
-class _LanViewSet(GatewayRowViewSet):
-    def save_fields(self, entity: Any, fields: Mapping[str, Any]) -> Any:
-        """Save with an audit entry."""
-        return lan_save(row=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: Any) -> None:
-        """Delete with an audit entry."""
-        lan_delete(row=entity, actor=self.request.user)
-
-
-class LanNetworkViewSet(_LanViewSet):
+class LanNetworkViewSet(GatewayRowViewSet):
     """LAN networks, with their zone and DHCP settings."""
 
     serializer_class = LanNetworkSerializer
-    queryset = LanNetwork.objects.select_related("gateway")
 
 
-class DhcpReservationViewSet(_LanViewSet):
+class DhcpReservationViewSet(GatewayRowViewSet):
     """DHCP reservations."""
 
     serializer_class = DhcpReservationSerializer
-    queryset = DhcpReservation.objects.select_related("gateway")
 
 
-class PortForwardViewSet(_LanViewSet):
+class PortForwardViewSet(GatewayRowViewSet):
     """Port forwards."""
 
     serializer_class = PortForwardSerializer
-    queryset = PortForward.objects.select_related("gateway")
 
 
-class PublicAddressViewSet(_LanViewSet):
+class PublicAddressViewSet(GatewayRowViewSet):
     """Further public addresses."""
 
     serializer_class = PublicAddressSerializer
-    queryset = PublicAddress.objects.select_related("gateway")
 
 
-class LanSettingsViewSet(_LanViewSet):
+class LanSettingsViewSet(GatewayRowViewSet):
     """Zone policy, DNS and usage records of gateways."""
 
     serializer_class = LanSettingsSerializer
-    queryset = LanSettings.objects.select_related("gateway", "zone_policy")
 
 
 @extend_schema_view(list=extend_schema(parameters=[OpenApiParameter("gateway", exclude=True)]))
-class ZonePolicyViewSet(_LanViewSet):
+class ZonePolicyViewSet(GatewayRowViewSet):
     """Zone policies."""
 
     serializer_class = ZonePolicySerializer
-    queryset = ZonePolicy.objects.all()
     by_site = ()
     site_paths = filters = ()
 

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
 from django import forms
-from django.db.models import Count, Model, QuerySet
+from django.db.models import Count, Model
 
 from apps.wan.formats.lan_spec import HELPERS
 from apps.wan.forwards.portal.checks import is_dynamic
@@ -34,25 +34,14 @@ class _LanSection(GatewaySection, BatchSection):
     key: ClassVar[tuple[str, ...]] = ("gateway", "name")
     manual = "wan/lan.md"
 
-    @property
-    def _model(self) -> Any:
-        return self.serializer.Meta.model  # type: ignore[attr-defined]
-
-    def rows(self) -> QuerySet[Any]:
-        """Return the rows of all gateways."""
-        rows: QuerySet[Any] = self._model.objects.select_related(
-            *(each.name for each in self._model._meta.fields if each.is_relation)
-        )
-        return rows
-
     def save_all(self, changes: Sequence[tuple[Any, Data]]) -> list[Model]:
         """Create or change rows."""
-        changes = [(row or self._model(), fields) for row, fields in changes]
+        changes = [(row or self.model(), fields) for row, fields in changes]
         lan_rows_save(changes=changes, actor=self.actor)
         return [row for row, _ in changes]
 
     def delete(self, row: Any) -> None:
-        """Delete with an audit entry."""
+        """Delete a row."""
         lan_delete(row=row, actor=self.actor)
 
 

@@ -41,7 +41,6 @@ from apps.wan.pairs.portal.serializers import (
     VirtualSubnetSerializer,
     WanLinkSerializer,
 )
-from apps.wan.pairs.portal.services import pair_delete, pair_fields_save
 from apps.wan.standby.portal.models import Standby
 from apps.wan.standby.portal.services import standby_delete, standby_save
 from nfvportal.common.errors import InvalidInputError
@@ -50,6 +49,7 @@ from nfvportal.portal.inventory.api.csv_actions import CsvActions
 from nfvportal.portal.inventory.api.serializers import JoinLineSerializer
 from nfvportal.portal.inventory.enrolment import join_line, portal_url
 from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.services import with_fields
 from nfvportal.portal.jobs.api.serializers import JobSerializer
 from nfvportal.portal.web.rest.entity_tags import check_match
 from nfvportal.portal.web.rest.parsers import BoundedJSONParser
@@ -101,14 +101,6 @@ class SitePairViewSet(CsvActions, EditViewSet):
         """Return all site pairs, filtered in lists."""
         return _listed(self, described_pairs(), name="name", site="gateway_a__site__name")
 
-    def save_fields(self, entity: SitePair, fields: Mapping[str, Any]) -> SitePair:
-        """Save the pair with its links and subnets; what a partial change leaves out stays."""
-        return pair_fields_save(entity=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: SitePair) -> None:
-        """Delete with an audit entry."""
-        pair_delete(pair=entity, actor=self.request.user)
-
 
 class StandbyViewSet(EditViewSet):
     """Standby gateways for high availability."""
@@ -117,16 +109,13 @@ class StandbyViewSet(EditViewSet):
     site_paths = ("gateway__site",)
     permission_classes = (ViewerReadsAdminWrites,)
     serializer_class = StandbySerializer
-    queryset = Standby.objects.select_related("gateway", "device")
 
     def save_fields(self, entity: Standby, fields: Mapping[str, Any]) -> Standby:
-        """Save with an audit entry."""
-        for name, value in fields.items():
-            setattr(entity, name, value)
-        return standby_save(standby=entity, actor=self.request.user)
+        """Save without a router ID, which then follows from the row's."""
+        return standby_save(standby=with_fields(entity, fields), actor=self.request.user)
 
     def delete_entity(self, entity: Standby) -> None:
-        """Delete with an audit entry."""
+        """Delete one that has no standby; the section would remove that first."""
         standby_delete(standby=entity, actor=self.request.user)
 
 

@@ -160,10 +160,6 @@ class StandbyGateways(GatewaySection):
     port_fields = ("addresses",)
     labels = {"device": "Standby", "addresses": "Shared addresses", "router_id": "Router ID"}
 
-    def rows(self) -> QuerySet[Standby]:
-        """Return all HA pairs."""
-        return Standby.objects.select_related("gateway", "device")
-
     def represent(self, row: Standby) -> Data:
         """Return the HA pair with the router ID that is in use."""
         return {**super().represent(row), "router_id": row.vrrp_id}

@@ -1,6 +1,6 @@
 """Site pairs, their links and what happens to them."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -115,8 +115,6 @@ class SitePair(BondingSettings):
     # The newest map and its number, on rows of ``specs.described_pairs``; ``None``: there is none yet.
     epoch: int | None
     riding: dict[str, str] | None
-    # While the admin's form is checked.
-    chosen_links: Sequence[Link] = ()
 
     class Meta:
         ordering = ("name",)

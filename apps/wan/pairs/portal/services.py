@@ -288,11 +288,6 @@ def _free_numbers(count: int) -> list[int]:
     return numbers
 
 
-def pair_fields_save(*, entity: SitePair, fields: Mapping[str, Any], actor: Actor) -> SitePair:
-    """Save the ``pair_change`` of one pair."""
-    return pairs_save(changes=[pair_change(entity, fields)], actor=actor)[0]
-
-
 def pair_change(pair: SitePair, fields: Mapping[str, Any]) -> PairChange:
     """Give a site pair checked values of its REST shape; what is left out stays."""
     for name in fields.keys() & OWN_FIELDS:

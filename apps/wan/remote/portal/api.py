@@ -17,10 +17,6 @@ from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevic
 from apps.wan.remote.portal.selectors import device_list, device_statuses
 from apps.wan.remote.portal.services import (
     ACCESS_FIELDS,
-    access_delete,
-    access_save,
-    group_delete,
-    group_save,
     key_replace,
 )
 from apps.wan.routing.portal.api import GatewayRowViewSet
@@ -126,15 +122,6 @@ class RemoteAccessViewSet(GatewayRowViewSet):
     """Remote access at gateways. Deleting it deletes its devices."""
 
     serializer_class = RemoteAccessSerializer
-    queryset = RemoteAccess.objects.select_related("gateway")
-
-    def save_fields(self, entity: RemoteAccess, fields: Mapping[str, Any]) -> RemoteAccess:
-        """Save with an audit entry."""
-        return access_save(access=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: RemoteAccess) -> None:
-        """Delete with an audit entry."""
-        access_delete(access=entity, actor=self.request.user)
 
     @extend_schema(request=NewKeySerializer, responses={204: None})
     @action(detail=True, methods=["post"], url_path="new-key")
@@ -151,15 +138,6 @@ class PeopleGroupViewSet(EditViewSet):
 
     permission_classes = (AdminOnly,)
     serializer_class = PeopleGroupSerializer
-    queryset = PeopleGroup.objects.prefetch_related("members")
-
-    def save_fields(self, entity: PeopleGroup, fields: Mapping[str, Any]) -> PeopleGroup:
-        """Save with an audit entry."""
-        return group_save(group=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: PeopleGroup) -> None:
-        """Delete with an audit entry."""
-        group_delete(group=entity, actor=self.request.user)
 
 
 class RemoteDeviceViewSet(ReadViewSet):

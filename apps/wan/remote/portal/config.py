@@ -17,7 +17,7 @@ from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_section import GatewaySection
 from apps.wan.zones.engine.rules import names_in
 from nfvportal.portal.config.models import ChangeRecord
-from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.config.section import Section, Services
 
 MANUAL = "wan/remote-access.md"
 
@@ -26,23 +26,12 @@ class Access(GatewaySection):
     """Remote access at gateways. Its key and its devices are not configuration."""
 
     serializer = RemoteAccessSerializer
+    services = Services(access_save, access_delete)
     audit = "wan.remote_access"
     key = ("gateway",)
     manual = MANUAL
     tab = "security/#remote-access"
     loses = "key and devices"
-
-    def rows(self) -> QuerySet[RemoteAccess]:
-        """Return that of all gateways."""
-        return RemoteAccess.objects.select_related("gateway")
-
-    def save(self, row: RemoteAccess | None, fields: Data) -> RemoteAccess:
-        """Save with an audit entry."""
-        return access_save(access=row or RemoteAccess(), fields=fields, actor=self.actor)
-
-    def delete(self, row: RemoteAccess) -> None:
-        """Delete with an audit entry."""
-        access_delete(access=row, actor=self.actor)
 
     def dependents(self, row: RemoteAccess) -> Iterator[str]:
         """Count its devices."""
@@ -80,6 +69,7 @@ class Groups(Section):
     """Groups of people, for zone rules."""
 
     serializer = PeopleGroupSerializer
+    services = Services(group_save, group_delete)
     audit = "wan.people_group"
     unordered = ("members",)
     fixed = ("name",)
@@ -88,14 +78,6 @@ class Groups(Section):
     def rows(self) -> QuerySet[PeopleGroup]:
         """Return all groups."""
         return PeopleGroup.objects.prefetch_related("members")
-
-    def save(self, row: PeopleGroup | None, fields: Data) -> PeopleGroup:
-        """Save with an audit entry."""
-        return group_save(group=row or PeopleGroup(), fields=fields, actor=self.actor)
-
-    def delete(self, row: PeopleGroup) -> None:
-        """Delete with an audit entry."""
-        group_delete(group=row, actor=self.actor)
 
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:

@@ -31,7 +31,7 @@ _TAKEN_PORTS: Final = frozenset(
 
 
 @recorded("access")
-def access_save(*, access: RemoteAccess, fields: Mapping[str, Any], actor: Actor) -> RemoteAccess:
+def access_save(access: RemoteAccess, fields: Mapping[str, Any], actor: Actor) -> RemoteAccess:
     """Turn remote access on, with a new key, or change it. Fields that are left out stay."""
     with validation_reported(access):
         gateway = with_fields(access, fields, fixed=["gateway"]).gateway
@@ -56,7 +56,7 @@ def access_save(*, access: RemoteAccess, fields: Mapping[str, Any], actor: Actor
 
 @recorded("access")
 @transaction.atomic
-def access_delete(*, access: RemoteAccess, actor: Actor) -> None:
+def access_delete(access: RemoteAccess, actor: Actor) -> None:
     """Turn remote access off, and delete its key and all its devices."""
     RemoteAccess.objects.filter(pk=access.pk).delete()
     with_standbys_mark([access.gateway_id])
@@ -87,7 +87,7 @@ def user_follow(user: User) -> None:
 
 
 @recorded("group")
-def group_save(*, group: PeopleGroup, fields: Mapping[str, Any], actor: Actor) -> PeopleGroup:
+def group_save(group: PeopleGroup, fields: Mapping[str, Any], actor: Actor) -> PeopleGroup:
     """Create or change a group. Its name stays, so that no rule loses it."""
     with validation_reported(group):
         name = parse_label("name", fields.get("name", group.name))
@@ -107,7 +107,7 @@ def group_save(*, group: PeopleGroup, fields: Mapping[str, Any], actor: Actor) -
 
 @recorded("group")
 @transaction.atomic
-def group_delete(*, group: PeopleGroup, actor: Actor) -> None:
+def group_delete(group: PeopleGroup, actor: Actor) -> None:
     """Delete a group that no rule names: its members would escape a denial."""
     for policy in ZonePolicy.objects.filter(rules__icontains=f"group:{group.name}"):
         if any(group.name in rule.names("group") for rule in rules_of(policy.rules)):

@@ -1,6 +1,5 @@
 """REST for routing between sites."""
 
-from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from django.db.models import QuerySet
@@ -12,9 +11,6 @@ from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting, StaticR
 from apps.wan.routing.portal.services import (
     NEIGHBOUR_FIELDS,
     SETTINGS,
-    neighbour_save,
-    routing_delete,
-    routing_save,
 )
 from apps.wan.routing.portal.site_routes import routing_lock
 from nfvportal.portal.inventory.models import Device
@@ -78,31 +74,17 @@ class GatewayRowViewSet(EditViewSet):
         name = text_filter(self.request, "gateway") if self.action == "list" else ""
         return rows.filter(gateway__name=name) if name else rows
 
-    def delete_entity(self, entity: Any) -> None:
-        """Delete with an audit entry."""
-        routing_delete(row=entity, actor=self.request.user)
-
 
 class GatewayRoutingViewSet(GatewayRowViewSet):
     """Branch-to-branch routing and public addresses of headquarters gateways."""
 
     serializer_class = GatewayRoutingSerializer
-    queryset = GatewayRouting.objects.select_related("gateway")
-
-    def save_fields(self, entity: GatewayRouting, fields: Mapping[str, Any]) -> GatewayRouting:
-        """Save with an audit entry."""
-        return routing_save(routing=entity, fields=fields, actor=self.request.user)
 
 
 class BgpNeighbourViewSet(GatewayRowViewSet):
     """BGP neighbours of gateways, with session state and learned prefixes."""
 
     serializer_class = BgpNeighbourSerializer
-    queryset = BgpNeighbour.objects.select_related("gateway")
-
-    def save_fields(self, entity: BgpNeighbour, fields: Mapping[str, Any]) -> BgpNeighbour:
-        """Save with an audit entry."""
-        return neighbour_save(neighbour=entity, fields=fields, actor=self.request.user)
 
 
 class StaticRouteSerializer(StrictModelSerializer):
@@ -120,12 +102,3 @@ class StaticRouteViewSet(GatewayRowViewSet):
     """Static routes."""
 
     serializer_class = StaticRouteSerializer
-    queryset = StaticRoute.objects.select_related("gateway")
-
-    def save_fields(self, entity: StaticRoute, fields: Mapping[str, Any]) -> StaticRoute:
-        """Save with an audit entry."""
-        return static_routes.route_save(row=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: StaticRoute) -> None:
-        """Delete with an audit entry."""
-        static_routes.route_delete(row=entity, actor=self.request.user)

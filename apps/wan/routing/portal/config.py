@@ -4,29 +4,23 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from django.db.models import QuerySet
-
 from apps.wan.routing.portal.api import (
     BgpNeighbourSerializer,
     GatewayRoutingSerializer,
     StaticRouteSerializer,
 )
-from apps.wan.routing.portal.models import ALWAYS, BgpNeighbour, GatewayRouting, StaticRoute
+from apps.wan.routing.portal.models import ALWAYS, BgpNeighbour
 from apps.wan.routing.portal.services import neighbour_save, routing_delete, routing_save
 from apps.wan.routing.portal.site_routes import routing_lock
 from apps.wan.routing.portal.static_routes import route_delete, route_save
 from apps.wan.shared.portal.gateway_section import GatewaySection
 from nfvportal.portal.accounts.sealing import can_unseal
 from nfvportal.portal.config.models import ChangeRecord
-from nfvportal.portal.config.section import Data
+from nfvportal.portal.config.section import Data, Services
 
 
 class _RoutingSection(GatewaySection):
     manual = "wan/routing.md"
-
-    def delete(self, row: Any) -> None:
-        """Delete with an audit entry."""
-        routing_delete(row=row, actor=self.actor)
 
     @contextmanager
     def batch(self, count: int) -> Iterator[None]:
@@ -43,18 +37,11 @@ class RoutingSettings(_RoutingSection):
     """Branch-to-branch routing and public addresses of headquarters gateways."""
 
     serializer = GatewayRoutingSerializer
+    services = Services(routing_save, routing_delete)
     audit = "wan.routing"
     key = ("gateway",)
     title = "headquarters setting"
     port_fields = ("public_addresses",)
-
-    def rows(self) -> QuerySet[GatewayRouting]:
-        """Return the settings of all gateways that have any."""
-        return GatewayRouting.objects.select_related("gateway")
-
-    def save(self, row: GatewayRouting | None, fields: Data) -> GatewayRouting:
-        """Save the settings."""
-        return routing_save(routing=row or GatewayRouting(), fields=fields, actor=self.actor)
 
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
@@ -71,6 +58,7 @@ class BgpNeighbours(_RoutingSection):
     """LAN routers that exchange prefixes with a gateway by BGP."""
 
     serializer = BgpNeighbourSerializer
+    services = Services(neighbour_save, routing_delete)
     audit = "wan.bgp_neighbour"
     key = ("gateway", "address")
     secrets = bound_secrets = ("password",)
@@ -78,38 +66,19 @@ class BgpNeighbours(_RoutingSection):
     bulk_path = "gateway__site"
     form = "apps.wan.lan.portal.forms:NeighbourForm"
 
-    def rows(self) -> QuerySet[BgpNeighbour]:
-        """Return all neighbours."""
-        return BgpNeighbour.objects.select_related("gateway")
-
     def represent(self, row: BgpNeighbour) -> Data:
         """Add the write-only password, unless its key is lost."""
         return {**super().represent(row), "password": row.password if can_unseal(row.password_sealed) else ""}
-
-    def save(self, row: BgpNeighbour | None, fields: Data) -> BgpNeighbour:
-        """Save the neighbour."""
-        return neighbour_save(neighbour=row or BgpNeighbour(), fields=fields, actor=self.actor)
 
 
 class StaticRoutes(GatewaySection):
     """Networks behind the routers of a LAN."""
 
     serializer = StaticRouteSerializer
+    services = Services(route_save, route_delete)
     audit = "wan.static_route"
     key = ("gateway", "prefix")
     manual = "wan/addresses.md#static-routes"
     tab = "lan/#static-routes"
     address_fields, has_local_addresses = ("via",), True
     effects = "apps.wan.shared.portal.effects:ended_connections"
-
-    def rows(self) -> QuerySet[StaticRoute]:
-        """Return the routes of all gateways."""
-        return StaticRoute.objects.select_related("gateway")
-
-    def save(self, row: StaticRoute | None, fields: Data) -> StaticRoute:
-        """Save with an audit entry."""
-        return route_save(row=row or StaticRoute(), fields=fields, actor=self.actor)
-
-    def delete(self, row: StaticRoute) -> None:
-        """Delete with an audit entry."""
-        route_delete(row=row, actor=self.actor)

@@ -31,7 +31,7 @@ _DNS_NAME: Final = re.compile(r"(?=.{1,253}\Z)([a-z0-9][a-z0-9-]{0,62}\.)+[a-z][
 
 
 @recorded("routing")
-def routing_save(*, routing: GatewayRouting, fields: Mapping[str, Any], actor: Actor) -> GatewayRouting:
+def routing_save(routing: GatewayRouting, fields: Mapping[str, Any], actor: Actor) -> GatewayRouting:
     """Create or change the routing settings of a gateway.
 
     Raises:
@@ -46,7 +46,7 @@ def routing_save(*, routing: GatewayRouting, fields: Mapping[str, Any], actor: A
 
 
 @recorded("neighbour")
-def neighbour_save(*, neighbour: BgpNeighbour, fields: Mapping[str, Any], actor: Actor) -> BgpNeighbour:
+def neighbour_save(neighbour: BgpNeighbour, fields: Mapping[str, Any], actor: Actor) -> BgpNeighbour:
     """Create or change a BGP neighbour. Without ``password`` in the fields, the stored one stays.
 
     Raises:
@@ -79,7 +79,7 @@ def _is_new(password: str, neighbour: BgpNeighbour) -> bool:
 
 
 @recorded("row")
-def routing_delete(*, row: GatewayRouting | BgpNeighbour, actor: Actor) -> None:
+def routing_delete(row: GatewayRouting | BgpNeighbour, actor: Actor) -> None:
     """Restore a gateway's default settings, or delete a neighbour and withdraw its prefixes."""
     with transaction.atomic():
         routing_lock()

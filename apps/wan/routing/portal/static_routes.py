@@ -32,7 +32,7 @@ FIELDS: Final = ("prefix", "via", "is_offered")
 
 
 @recorded("row")
-def route_save(*, row: StaticRoute, fields: Mapping[str, Any], actor: Actor) -> StaticRoute:
+def route_save(row: StaticRoute, fields: Mapping[str, Any], actor: Actor) -> StaticRoute:
     """Create or change a route.
 
     Raises:
@@ -51,7 +51,7 @@ def route_save(*, row: StaticRoute, fields: Mapping[str, Any], actor: Actor) -> 
 
 @recorded("row")
 @transaction.atomic
-def route_delete(*, row: StaticRoute, actor: Actor) -> None:
+def route_delete(row: StaticRoute, actor: Actor) -> None:
     """Delete a route, and withdraw it from the other sites."""
     routing_lock()
     StaticRoute.objects.filter(pk=row.pk).delete()

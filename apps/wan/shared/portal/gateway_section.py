@@ -2,6 +2,8 @@
 
 from typing import Any, ClassVar
 
+from django.db.models import QuerySet
+
 from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.config.section import Section
 
@@ -16,6 +18,14 @@ class GatewaySection(Section):
     fixed: ClassVar[tuple[str, ...]] = ("gateway",)
     device_field = "gateway"
     tab: ClassVar[str] = "wan/"
+
+    def rows(self) -> QuerySet[Any]:
+        """Return the rows of all gateways, with those that they refer to."""
+        model = self.serializer.Meta.model  # type: ignore[attr-defined]
+        rows: QuerySet[Any] = model.objects.select_related(
+            *(each.name for each in model._meta.fields if each.is_relation)
+        )
+        return rows
 
     def page_of(self, row: Any) -> str:
         """Return the site's page."""

@@ -1,6 +1,5 @@
 """REST for uplinks and their state."""
 
-from collections.abc import Mapping
 from typing import Any
 
 from django.db.models import QuerySet
@@ -9,7 +8,6 @@ from rest_framework import serializers
 from apps.wan.routing.portal.api import GatewayRowViewSet
 from apps.wan.uplinks.portal.models import PROVIDER_FIELDS, Uplink
 from apps.wan.uplinks.portal.selectors import uplink_list, uplink_status
-from apps.wan.uplinks.portal.services import uplink_delete, uplink_save
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.web.rest.strict import StrictModelSerializer, text_filter
 from nfvportal.portal.web.rest.views import READ_BY_SITE, ReadViewSet
@@ -76,15 +74,6 @@ class UplinkViewSet(GatewayRowViewSet):
     """The Internet uplinks of gateways."""
 
     serializer_class = GatewayUplinkSerializer
-    queryset = Uplink.objects.select_related("gateway", "interface__device")
-
-    def save_fields(self, entity: Uplink, fields: Mapping[str, Any]) -> Uplink:
-        """Save with an audit entry."""
-        return uplink_save(uplink=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: Uplink) -> None:
-        """Delete with an audit entry."""
-        uplink_delete(uplink=entity, actor=self.request.user)
 
 
 class UplinkStatusViewSet(ReadViewSet):

@@ -10,7 +10,7 @@ from apps.wan.shared.portal.gateway_section import GatewaySection
 from apps.wan.uplinks.portal.api import GatewayUplinkSerializer
 from apps.wan.uplinks.portal.models import PROVIDER_FIELDS, Uplink
 from apps.wan.uplinks.portal.services import uplink_delete, uplink_save
-from nfvportal.portal.config.section import Data
+from nfvportal.portal.config.section import Services
 from nfvportal.portal.web.pages.form_layout import Step
 
 
@@ -18,6 +18,7 @@ class Uplinks(GatewaySection):
     """The Internet uplinks of gateways. An export omits those below tunnels, whose links describe them."""
 
     serializer = GatewayUplinkSerializer
+    services = Services(uplink_save, uplink_delete)
     audit = "wan.uplink"
     key = ("gateway", "interface")
     is_implied = True
@@ -33,14 +34,6 @@ class Uplinks(GatewaySection):
         """Return all uplinks."""
         rows = Uplink.objects.select_related("gateway", "interface__device")
         return rows.annotate(has_tunnel=Exists(WanLink.objects.filter(uplink=OuterRef("pk"))))  # type: ignore[no-redef]  # the model declares it
-
-    def save(self, row: Uplink | None, fields: Data) -> Uplink:
-        """Save with an audit entry."""
-        return uplink_save(uplink=row or Uplink(), fields=fields, actor=self.actor)
-
-    def delete(self, row: Uplink) -> None:
-        """Delete with an audit entry."""
-        uplink_delete(uplink=row, actor=self.actor)
 
     def audit_subject(self, row: Uplink) -> str:
         """Return its gateway and port."""

@@ -34,7 +34,7 @@ from nfvportal.portal.inventory.services import Actor, entity_save, fields_clean
 
 
 @recorded("uplink")
-def uplink_save(*, uplink: Uplink, fields: Mapping[str, Any], actor: Actor) -> Uplink:
+def uplink_save(uplink: Uplink, fields: Mapping[str, Any], actor: Actor) -> Uplink:
     """Create or change an uplink; ``fields`` names its interface. A gateway's first one gives it WAN settings.
 
     Raises:
@@ -86,7 +86,7 @@ def _free_number(field: str, others: Collection[Uplink], wanted: int | None = No
 
 @recorded("uplink")
 @transaction.atomic
-def uplink_delete(*, uplink: Uplink, actor: Actor) -> None:
+def uplink_delete(uplink: Uplink, actor: Actor) -> None:
     """Delete an uplink. Its interface keeps the firewall, and reports keep its past.
 
     Raises:

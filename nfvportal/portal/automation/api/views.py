@@ -1,7 +1,6 @@
 """REST of automation rules."""
 
-from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from django.db import transaction
 from django.db.models import QuerySet
@@ -19,7 +18,6 @@ from nfvportal.portal.automation.api.serializers import (
 )
 from nfvportal.portal.automation.dry_run import DEFAULT_HOURS, MAX_HOURS, DryRun, dry_run
 from nfvportal.portal.automation.models import Match, Outcome, Rule
-from nfvportal.portal.automation.services import rule_delete, rule_save
 from nfvportal.portal.web.rest.permissions import ReadsByPost
 from nfvportal.portal.web.rest.strict import check_filters, choice_filter, text_filter, whole_filter
 from nfvportal.portal.web.rest.views import EditViewSet, ReadViewSet, tagged
@@ -42,17 +40,9 @@ class RuleViewSet(EditViewSet):
 
     def get_queryset(self) -> QuerySet[Rule]:
         """Return all rules, or the one with a name."""
-        rules = Rule.objects.select_related("owner")
+        rules = super().get_queryset()
         name = text_filter(self.request, "name") if self.action == "list" else ""
         return rules.filter(name=name) if name else rules
-
-    def save_fields(self, entity: Rule, fields: Mapping[str, Any]) -> Rule:
-        """Save with an audit entry."""
-        return rule_save(rule=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: Rule) -> None:
-        """Delete with an audit entry."""
-        rule_delete(rule=entity, actor=self.request.user)
 
     @extend_schema(request=None)
     @action(detail=True, methods=["post"])

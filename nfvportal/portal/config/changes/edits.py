@@ -5,9 +5,11 @@ Only the edited rows are locked, so that a page does not queue behind an import.
 
 import hashlib
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
+from itertools import groupby
 from pkgutil import resolve_name
 from typing import Any, Final
 
@@ -25,11 +27,11 @@ from nfvportal.portal.config.entries import key_of
 from nfvportal.portal.config.masks import masks_replaced, snapshot
 from nfvportal.portal.config.models import ChangeRecord, ChangeSet
 from nfvportal.portal.config.outcome import ConfigError, Problem, key_name
-from nfvportal.portal.config.related import related_loaded
 from nfvportal.portal.config.saving import REJECTIONS, causes_of
-from nfvportal.portal.config.section import Data, Edit, FieldPath, Section, SystemActor, section_named
+from nfvportal.portal.config.section import Data, Edit, FieldPath, Key, Section, SystemActor, section_named
 from nfvportal.portal.interfaces.contract import StateConflictError
-from nfvportal.portal.inventory.bulk import bulk_changes
+from nfvportal.portal.inventory.bulk import batch_write, bulk_changes
+from nfvportal.portal.web.rest.related import missing_reword
 
 BUSY: Final = "An import or another user is changing the same objects or routes right now. Try again shortly."
 LOCK_WAIT_MS: Final = 3000
@@ -126,6 +128,7 @@ class _Run:
         for section in self._sections.values():
             if not (isinstance(user, SystemActor) or section.may_write(user)):
                 raise PermissionDenied(f"you may not change a {section.noun}")
+            missing_reword(section.fields)
         order = {name: at for at, name in enumerate(registry().config_sections, 1)}
         self._pending = dict(
             sorted(
@@ -145,50 +148,51 @@ class _Run:
         with ExitStack() as stack:
             for name in sorted(self._sections):
                 stack.enter_context(self._sections[name].batch(len(self._pending)))
-            if problems := [
-                problem for at, edit in self._pending.items() for problem in self._lock(at, edit)
-            ]:
+            if problems := [problem for group in self._groups() for problem in self._lock(*group)]:
                 raise ConfigError(problems)
             if (problems := self._write_all()) and (not self._set_aside() or self._write_all()):
                 raise ConfigError(problems)
         for section in self._sections.values():
             section.check()
 
-    def _lock(self, at: int, edit: Edit) -> list[Problem]:
-        """Lock an object, and return its conflicts."""
-        section = self._sections[edit.section]
-        self._names[at] = key_name(key_of(section, edit.values or edit.seen))
-        if edit.pk is None:
-            return []
-        rows = section.visible_rows().filter(pk=edit.pk)
-        list(
-            rows.model._base_manager.select_for_update(no_key=True).filter(pk=edit.pk).order_by().values("pk")
+    def _groups(self) -> list[tuple[Section, list[int]]]:
+        """Return the positions of the pending deletions and of the other edits, by section."""
+        groups = groupby(
+            self._pending, lambda at: (self._pending[at].section, self._pending[at].values is None)
         )
-        if (row := rows.first()) is None:
-            return [self._problem(at, "", "has been deleted")]
-        self._recorder.watch([row], deletes=edit.values is None)
-        now, wanted = snapshot(section, row), edit.values or {}
-        self._names[at] = key_name(key_of(section, now))
-        advice = ". Revert the later change first, or edit the object" if edit.is_undo else ""
-        return [
-            self._problem(at, name, f"has been changed since{advice}")
-            for name, seen in edit.seen.items()
-            if (name in wanted or edit.values is None) and now.get(name) not in (seen, wanted.get(name, seen))
-        ]
+        return [(self._sections[name], list(positions)) for (name, _), positions in groups]
+
+    def _lock(self, section: Section, positions: Sequence[int]) -> Iterator[Problem]:
+        """Lock the objects of a group, and yield their conflicts."""
+        pks = [pk for at in positions if (pk := self._pending[at].pk) is not None]
+        rows = section.rows_locked(_visible(section, pks))
+        for at in positions:
+            edit, row = self._pending[at], rows.get(str(self._pending[at].pk))
+            now = snapshot(section, row) if row else {}
+            self._names[at] = key_name(key_of(section, now or edit.values or edit.seen))
+            if row is not None:
+                self._recorder.watch([row], deletes=edit.values is None)
+                yield from (self._problem(at, *cause) for cause in _conflicts(edit, now))
+            elif edit.pk is not None:
+                yield self._problem(at, "", "has been deleted")
 
     def _write_all(self) -> list[Problem]:
+        problems: list[Problem] = []
+
+        def reject(at: int, error: Exception) -> None:
+            causes = [("", str(error))] if isinstance(error, StateConflictError) else causes_of(error)
+            problems.extend(self._problem(at, *cause) for cause in causes)
+
         while True:
-            problems, count = [], len(self._pending)
-            for at, edit in list(self._pending.items()):
-                try:
-                    with transaction.atomic():
-                        self._write(at, self._sections[edit.section], edit)
-                except REJECTIONS as error:
-                    problems += [self._problem(at, *cause) for cause in causes_of(error)]
-                except StateConflictError as error:
-                    problems.append(self._problem(at, "", str(error)))
-                else:
-                    del self._pending[at]
+            count = len(self._pending)
+            problems.clear()
+            for section, positions in self._groups():
+                write = self._delete if self._pending[positions[0]].values is None else self._save
+                for part in section.parts(positions):
+                    for at in batch_write(
+                        part, partial(write, section), reject, (*REJECTIONS, StateConflictError)
+                    ):
+                        del self._pending[at]
             if len(self._pending) in (0, count):
                 # A reference to an object that was itself rejected is no further problem.
                 follow_ups = {
@@ -196,31 +200,27 @@ class _Run:
                 }
                 return [each for each in problems if each.message not in follow_ups] or problems
 
-    def _write(self, at: int, section: Section, edit: Edit) -> None:
-        row = None if edit.pk is None else section.rows().filter(pk=edit.pk).first()
-        if edit.values is None:
-            if row is not None:
-                if not section.is_prunable(row):
-                    raise InvalidInputError(
-                        "", section.warnings[-1] if section.warnings else "cannot be deleted"
-                    )
-                delete = section.undo_creation if edit.is_undo else section.delete
-                delete(row)
-            return
-        if row is None and section.is_implied:
-            row = row_by_key(section, key_of(section, edit.values))
-        data = section.expand(row, _in_clear(section, row, edit.values) if row else edit.values)
-        with related_loaded(section, [data]):
-            fields = section.validate(row, data)
-        key = tuple(
-            "" if data.get(name) is None else str(section.normalise(name, data[name])) for name in section.key
-        )
-        if (other := row_by_key(section, key)) is not None and other != row:
-            raise InvalidInputError(section.key[-1], f"is already used by another {section.noun}")
-        self.saved[at] = saved = section.save(row, fields)
-        self._recorder.add([saved])
-        if section.by_site == "write" and not section.visible_rows().filter(pk=saved.pk).exists():
+    def _delete(self, section: Section, positions: Sequence[int]) -> Sequence[int]:
+        for edit in (self._pending[at] for at in positions):
+            if (row := section.rows().filter(pk=edit.pk).first()) is None:
+                continue
+            if not section.is_prunable(row):
+                raise InvalidInputError("", section.warnings[-1] if section.warnings else "cannot be deleted")
+            delete = section.undo_creation if edit.is_undo else section.delete
+            delete(row)
+        return positions
+
+    def _save(self, section: Section, positions: Sequence[int]) -> Sequence[int]:
+        edits = [self._pending[at] for at in positions]
+        rows = {str(row.pk): row for row in section.rows().filter(pk__in=[edit.pk for edit in edits])}
+        changes = [_change(section, rows.get(str(edit.pk)), edit.values or {}) for edit in edits]
+        _keys_check(section, changes)
+        saved = section.write(changes)
+        pks = {row.pk for row in saved}
+        if section.by_site == "write" and _visible(section, pks) != pks:
             raise InvalidInputError("", "must be at one of the sites that your account is restricted to")
+        self.saved.update(zip(positions, saved, strict=True))
+        return positions
 
     def _set_aside(self) -> bool:
         """Free the values that pending objects may be about to exchange; return whether there are any."""
@@ -237,10 +237,47 @@ class _Run:
         return Problem(section=self._pending[at].section, name=self._names[at], field=field, message=message)
 
 
+def _visible(section: Section, pks: Collection[Any]) -> set[Any]:
+    return set(section.visible_rows().filter(pk__in=pks).values_list("pk", flat=True))
+
+
+def _conflicts(edit: Edit, now: Data) -> Iterator[tuple[str, str]]:
+    wanted = edit.values or {}
+    advice = ". Revert the later change first, or edit the object" if edit.is_undo else ""
+    for name, seen in edit.seen.items():
+        if (name in wanted or edit.values is None) and now.get(name) not in (seen, wanted.get(name, seen)):
+            yield name, f"has been changed since{advice}"
+
+
+def _change(section: Section, row: Any, values: Data) -> tuple[Any, Data]:
+    """Return an edit as ``Section.write`` takes it."""
+    if row is None and section.is_implied:
+        row = row_by_key(section, key_of(section, values))
+    return row, section.expand(row, _in_clear(section, row, values) if row else values)
+
+
+def _keys_check(section: Section, changes: Sequence[tuple[Any, Data]]) -> None:
+    """Refuse a key that another object has. Two edits of one object fail here, and so are written one by one."""
+    keys = [
+        key_of(section, {name: section.normalise(name, data.get(name)) for name in section.key})
+        for _, data in changes
+    ]
+    owners = _rows_by_key(section, keys)
+    identities = {row or key for (row, _), key in zip(changes, keys, strict=True)}
+    for (row, data), key in zip(changes, keys, strict=True):
+        if owners.get(key, row) != row or len(identities) < len(changes):
+            section.validate(row, data)  # an invalid field says more
+            raise InvalidInputError(section.key[-1], f"is already used by another {section.noun}")
+
+
+def _rows_by_key(section: Section, keys: Collection[Key]) -> dict[Key, Any]:
+    rows = section.rows_named([key for key in keys if all(part.isprintable() for part in key)])
+    return {key_of(section, section.represent(row)): row for row in rows}
+
+
 def row_by_key(section: Section, key: Sequence[str]) -> Any:
     """Return the object with a key, if there is one."""
-    rows = section.rows_named([tuple(key)]) if all(part.isprintable() for part in key) else ()
-    return next((row for row in rows if key_of(section, section.represent(row)) == tuple(key)), None)
+    return _rows_by_key(section, [tuple(key)]).get(tuple(key))
 
 
 def _in_clear(section: Section, row: Any, values: Data) -> Data:

@@ -8,7 +8,7 @@ from django.db.models import QuerySet
 from nfvportal.portal.config.netbox.api.serializers import NetBoxSourceSerializer
 from nfvportal.portal.config.netbox.models import Source
 from nfvportal.portal.config.netbox.services import source_delete, source_save
-from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.config.section import Data, Section, Services
 from nfvportal.portal.inventory.models import DeviceKind
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
@@ -18,6 +18,7 @@ class Sources(Section):
     """NetBox servers to import from, each with its filters and schedule."""
 
     serializer = NetBoxSourceSerializer
+    services = Services(source_save, source_delete)
     audit = "netbox.source"
     secrets = bound_secrets = ("token",)
     unordered = ("tags", "sites", "tenants", "statuses")
@@ -38,14 +39,6 @@ class Sources(Section):
         """Add the write-only token."""
         data = {**super().represent(row), "token": row.token}
         return {name: data[name] for name in self.fields}
-
-    def save(self, row: Source | None, fields: Data) -> Source:
-        """Create or update a source."""
-        return source_save(source=row or Source(), fields=fields, actor=self.actor)
-
-    def delete(self, row: Source) -> None:
-        """Delete a source."""
-        source_delete(source=row, actor=self.actor)
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Map roles in rows."""

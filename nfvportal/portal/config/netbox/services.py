@@ -41,7 +41,7 @@ def source_check(source: Source) -> None:
 
 
 @recorded("source")
-def source_save(*, source: Source, fields: Mapping[str, Any], actor: Actor) -> Source:
+def source_save(source: Source, fields: Mapping[str, Any], actor: Actor) -> Source:
     """Create or update a source. An empty token keeps the stored one. A schedule restarts with an import.
 
     Raises:
@@ -63,7 +63,7 @@ def source_save(*, source: Source, fields: Mapping[str, Any], actor: Actor) -> S
 
 
 @recorded("source")
-def source_delete(*, source: Source, actor: Actor) -> None:
+def source_delete(source: Source, actor: Actor) -> None:
     """Delete a source. The objects that it imported stay."""
     with transaction.atomic():
         key = alarm_key(source)

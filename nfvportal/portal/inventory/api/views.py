@@ -1,7 +1,6 @@
 """REST of the inventory."""
 
-from collections.abc import Mapping
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from django.contrib.auth.models import User
 from django.db.models import QuerySet
@@ -43,7 +42,6 @@ from nfvportal.portal.inventory.models import (
     Interface,
     Link,
     LinkKind,
-    Site,
 )
 from nfvportal.portal.inventory.site_removal import site_removal_plan, site_remove
 from nfvportal.portal.jobs import stages
@@ -90,14 +88,6 @@ class InventoryViewSet(CsvActions, EditViewSet):
 
     permission_classes = (ViewerReadsAdminWrites,)
 
-    def save_fields(self, entity: Any, fields: Mapping[str, Any]) -> Any:
-        """Save with an audit entry."""
-        return services.fields_save(entity=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: Any) -> None:
-        """Delete with an audit entry."""
-        services.entity_delete(entity=entity, actor=self.request.user)
-
 
 class SiteViewSet(InventoryViewSet):
     """Sites: the locations of devices."""
@@ -106,10 +96,6 @@ class SiteViewSet(InventoryViewSet):
     site_paths = ("pk",)
     serializer_class = SiteSerializer
     csv_table = "sites"
-
-    def get_queryset(self) -> QuerySet[Site]:
-        """Return all sites."""
-        return selectors.site_list()
 
     @extend_schema(responses=SiteRemovalSerializer)
     @action(detail=True, permission_classes=(AdminOnly,))

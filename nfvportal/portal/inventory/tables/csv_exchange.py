@@ -3,11 +3,12 @@
 Columns are the writable REST fields, with the same validation.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from pkgutil import resolve_name
-from typing import Any
+from typing import Any, NoReturn
 
 from django.db import transaction
 from django.db.models import Model, QuerySet
@@ -15,12 +16,13 @@ from rest_framework import serializers
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.table_writer import cell_text, write_csv
-from nfvportal.common.inputs.tables import Table, TableContent, read_table
+from nfvportal.common.inputs.tables import Row, Table, TableContent, read_table
 from nfvportal.common.inputs.text import is_storable, place
 from nfvportal.plugins.registry import registry
-from nfvportal.portal.inventory.bulk import bulk_changes
+from nfvportal.portal.audit.journal import section_of
+from nfvportal.portal.inventory.bulk import batch_write, batches, bulk_changes
 from nfvportal.portal.inventory.services import Actor
-from nfvportal.portal.inventory.tables.table_cells import CellReader, validated
+from nfvportal.portal.inventory.tables.table_cells import CellReader, first_error_raised
 
 MAX_ERRORS = 20
 CSV_TABLES = registry().csv_tables
@@ -98,59 +100,85 @@ def table_import(
         InvalidInputError: lists up to ``MAX_ERRORS`` faults with line and field; nothing was changed.
     """
     parsed = table_read(table, text, source)
-    counts = {"created": 0, "updated": 0, "unchanged": 0}
-    faults: list[str] = []
+    counts, faults = Counter[str](), list[str]()
+
+    def refuse() -> NoReturn:
+        raise InvalidInputError(source or "csv", "nothing was changed: " + "; ".join(faults))
+
+    def reject(row: Row, error: InvalidInputError) -> None:
+        faults.append(f"{place('', row.line, error.field)}: {error.limit}")
+        if len(faults) >= MAX_ERRORS:
+            refuse()
+
     with bulk_changes():
         importer = _Importer(table, parsed, actor)
-        for index, (line, cells) in enumerate(parsed.rows[:first]):
-            try:
-                counts[importer.take(cells)] += 1
-            except InvalidInputError as error:
-                faults.append(f"{place('', line, error.field)}: {error.limit}")
-                if len(faults) >= MAX_ERRORS:
-                    break
-            progress(index + 1, len(parsed.rows))
+        for batch in batches(parsed.rows[:first]):
+            counts.update(batch_write(batch, importer.write, reject))
+            progress(counts.total() + len(faults), len(parsed.rows))
         if faults:
-            raise InvalidInputError(source or "csv", "nothing was changed: " + "; ".join(faults))
+            refuse()
         if is_dry_run:
             transaction.set_rollback(True)
-    return ImportOutcome(**counts)
+    return ImportOutcome(counts["created"], counts["updated"], counts["unchanged"])
 
 
 class _Importer:
-    """Creates or updates the rows of one file, one at a time."""
+    """Creates or updates the rows of one file."""
 
     def __init__(self, table: str, parsed: Table, actor: Actor) -> None:
         self._table, self._actor = CSV_TABLES[table], actor
-        self._serializer, self._save = resolve_name(self._table.serializer)(), resolve_name(self._table.save)
+        self._serializer = resolve_name(self._table.serializer)()
+        self._section: Any = None if self._table.save else section_of(self._serializer.Meta.model, actor)
         self._columns = columns_of(table)
         self._reader = CellReader(self._columns, parsed)
         self._stored = {}
         for entity in table_rows(table).filter(**self._key_filters(parsed)):
             cells = self._cells(entity)
-            self._stored[self._key(cells)] = entity, cells
+            self._stored[self._key(cells)] = entity.pk, cells
 
-    def take(self, cells: Mapping[str, str]) -> str:
-        """Create or update one row; return ``created``, ``updated`` or ``unchanged``.
+    def write(self, rows: Sequence[Row]) -> list[str]:
+        """Create or update rows; return ``created``, ``updated`` or ``unchanged`` for each, in any order.
 
         Raises:
             InvalidInputError: a field breaks its limit.
         """
-        entity, before = self._stored.get(self._key(cells), (None, {}))
-        if entity is not None and all(before[name] == cell for name, cell in cells.items()):
-            return "unchanged"
+        wanted = [change for row in rows if (change := self._differing(row.cells))]
+        pks = [pk for pk, _, _ in wanted if pk is not None]
+        # What the file does not say stays as it is now, not as it was when the import began.
+        current = self._locked(pks)
+        if len(current) < len(pks):
+            raise InvalidInputError("", "was deleted during this import")
+        with first_error_raised():
+            saved = self._save([(current.get(str(pk)), body) for pk, _, body in wanted]) if wanted else []
+        outcomes = [
+            "created" if pk is None else "unchanged" if self._cells(entity) == before else "updated"
+            for (pk, before, _), entity in zip(wanted, saved, strict=True)
+        ]
+        return outcomes + ["unchanged"] * (len(rows) - len(wanted))
+
+    def _differing(self, cells: Mapping[str, str]) -> tuple[Any, dict[str, str], dict[str, Any]] | None:
+        """Return the ID and the cells of the stored row, and the request body; ``None`` if nothing would change."""
+        pk, before = self._stored.get(self._key(cells), (None, {}))
+        if before and all(before[name] == cell for name, cell in cells.items()):
+            return None
         body = self._reader.body(cells)
-        if entity is not None:
-            if all(before[name] == cell_text(value) for name, value in body.items()):
-                return "unchanged"
-            # What the file does not say stays as it is now, not as it was when the import began.
-            entity.refresh_from_db(from_queryset=type(entity)._default_manager.select_for_update(no_key=True))
-        self._serializer.instance, self._serializer.partial = entity, entity is not None
-        fields = validated(self._serializer, body)
-        saved = self._save(entity=entity or self._serializer.Meta.model(), fields=fields, actor=self._actor)
-        if entity is None:
-            return "created"
-        return "unchanged" if self._cells(saved) == before else "updated"
+        if before and all(before[name] == cell_text(value) for name, value in body.items()):
+            return None
+        return pk, before, body
+
+    def _locked(self, pks: Sequence[Any]) -> Mapping[str, Model]:
+        rows = self._serializer.Meta.model._default_manager.select_for_update(no_key=True).filter(pk__in=pks)
+        return self._section.rows_locked(pks) if self._section else {str(row.pk): row for row in rows}
+
+    def _save(self, changes: Sequence[tuple[Model | None, dict[str, Any]]]) -> list[Model]:
+        if self._section:
+            return list(self._section.write(changes))
+        serializer, save, saved = self._serializer, resolve_name(self._table.save), []
+        for entity, body in changes:
+            serializer.instance, serializer.partial = entity, entity is not None
+            fields = serializer.run_validation(body)
+            saved.append(save(entity=entity or serializer.Meta.model(), fields=fields, actor=self._actor))
+        return saved
 
     def _key_filters(self, parsed: Table) -> dict[str, set[str]]:
         """Return lookups that select the stored rows which the file may name."""

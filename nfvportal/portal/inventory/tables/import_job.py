@@ -12,8 +12,6 @@ from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import JobHandle
 from nfvportal.portal.jobs.services import job_start
 
-PROGRESS_STEP = 50
-
 
 def import_start(*, table: str, content: TableContent, source: str, is_dry_run: bool, user: User) -> Job:
     """Start an import. The file travels in the job's parameters, so a worker on any host can read it."""
@@ -26,9 +24,8 @@ def run(job: JobHandle) -> dict[str, Any]:
     """Import the file of ``import_start``. Importing it twice changes nothing more."""
 
     def progress(done: int, total: int) -> None:
-        if done % PROGRESS_STEP == 0:
-            job.checkpoint()
-            job.progress(done / (total + 1), f"row {done:,} of {total:,}")
+        job.checkpoint()
+        job.progress(done / (total + 1), f"row {done:,} of {total:,}")
 
     job.progress(0.0, "reading")
     is_dry_run = bool(job.params["dry_run"])

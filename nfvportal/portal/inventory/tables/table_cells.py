@@ -3,7 +3,8 @@
 import math
 import re
 import unicodedata
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 from rest_framework import serializers
@@ -120,8 +121,15 @@ def validated(serializer: serializers.Serializer[Any], body: Mapping[str, Any]) 
     Raises:
         InvalidInputError: names the first invalid field.
     """
-    try:
+    with first_error_raised():
         return dict(serializer.run_validation(body))
+
+
+@contextmanager
+def first_error_raised() -> Iterator[None]:
+    """Turn a serializer's errors into an ``InvalidInputError`` for the first invalid field."""
+    try:
+        yield
     except serializers.ValidationError as error:
         first = next(iter(field_errors("", error.detail)))
         raise InvalidInputError(first["field"], first["limit"]) from error

@@ -1,6 +1,5 @@
 """REST of block lists and their versions, and of groups."""
 
-from collections.abc import Mapping
 from typing import Any, cast
 
 from django.conf import settings
@@ -67,36 +66,12 @@ class RuleGroupViewSet(EditViewSet):
     serializer_class = RuleGroupSerializer
     permission_classes = (ViewerReadsAdminWrites,)
 
-    def get_queryset(self) -> QuerySet[RuleGroup]:
-        """Return all groups."""
-        return RuleGroup.objects.all()
-
-    def save_fields(self, entity: RuleGroup, fields: Mapping[str, Any]) -> RuleGroup:
-        """Save through the service."""
-        return groups.group_save(row=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: RuleGroup) -> None:
-        """Delete through the service."""
-        groups.group_delete(row=entity, actor=self.request.user)
-
 
 class BlockListViewSet(EditViewSet):
     """Block lists. Only administrators read them, because a URL may hold a subscription code."""
 
     serializer_class = BlockListSerializer
     permission_classes = (AdminOnly,)
-
-    def get_queryset(self) -> QuerySet[BlockList]:
-        """Return all lists."""
-        return BlockList.objects.all()
-
-    def save_fields(self, entity: BlockList, fields: Mapping[str, Any]) -> BlockList:
-        """Save through the service."""
-        return services.list_save(row=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: BlockList) -> None:
-        """Delete through the service."""
-        services.list_delete(row=entity, actor=self.request.user)
 
     @extend_schema(request=None, responses={202: JobSerializer})
     @action(detail=True, methods=["post"])

@@ -1,6 +1,7 @@
 """Views that lists, details and changes of the API are made from."""
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any, ClassVar
 
 from django.db import transaction
@@ -11,7 +12,7 @@ from rest_framework.response import Response
 from rest_framework.serializers import ModelSerializer
 
 from nfvportal.portal.accounts.access import within_sites
-from nfvportal.portal.audit.journal import journal
+from nfvportal.portal.audit.journal import journal, section_of
 from nfvportal.portal.web.rest.entity_tags import check_match, entity_tag
 from nfvportal.portal.web.rest.strict import check_filters
 
@@ -60,19 +61,29 @@ def accepted(job_id: object, data: Mapping[str, Any]) -> Response:
 class EditViewSet(ReadViewSet):
     """Also create, change and delete; changes of what exists need ``If-Match``.
 
-    Subclasses save in ``save_fields`` and delete in ``delete_entity``, through their services. The row is locked from
-    the check of its tag to the change: of two who change the same version, the second is told.
+    The configuration section of the serializer's model has the rows, and saves and deletes them. A view without one
+    sets ``queryset``, and overrides ``save_fields`` and ``delete_entity``. The row is locked from the check of its tag
+    to the change: of two who change the same version, the second is told.
     """
 
     http_method_names: Sequence[str] = ["get", "head", "options", "post", "put", "patch", "delete"]
 
+    def get_queryset(self) -> QuerySet[Any]:
+        """Return all rows."""
+        return self._section.rows() if self.queryset is None else super().get_queryset()
+
     def save_fields(self, entity: Any, fields: Mapping[str, Any]) -> Any:
-        """Give an entity checked values and save it, through the service."""
-        raise NotImplementedError
+        """Give an entity checked values and save it."""
+        return self._section.save(None if entity._state.adding else entity, fields)
 
     def delete_entity(self, entity: Any) -> None:
-        """Delete through the service."""
-        raise NotImplementedError
+        """Delete an entity."""
+        self._section.delete(entity)
+
+    @cached_property
+    def _section(self) -> Any:
+        serializer: Any = self.serializer_class
+        return section_of(serializer.Meta.model, getattr(self.request, "user", None))
 
     def filter_queryset(self, queryset: QuerySet[Any]) -> QuerySet[Any]:
         """Lock the row that is about to change."""

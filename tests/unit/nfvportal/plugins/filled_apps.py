@@ -29,7 +29,7 @@ from apps.wan.pairs.portal.branches import Uplink, branch_add
 from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.headquarters import headquarters_add
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import pair_fields_save, pair_save
+from apps.wan.pairs.portal.services import pair_save
 from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess
 from apps.wan.remote.portal.services import access_save, group_save
 from apps.wan.routing.portal.models import BgpNeighbour, GatewayRouting, StaticRoute
@@ -47,7 +47,7 @@ from tests.support.chains import box_make, deployed, type_body
 from tests.support.configuration import apply
 from tests.support.consensus import client_make
 from tests.support.etcd import Authority
-from tests.unit.wan.branches import device_make
+from tests.unit.wan.branches import device_make, pair_fields_save
 
 PAIR_OPTIONS = {
     "remote_prefixes": ["10.2.0.0/24", "10.3.0.0/16"],

@@ -1,10 +1,6 @@
 """REST of NetBox sources and their imports."""
 
-from collections.abc import Mapping
-from typing import Any
-
 from django.contrib.auth.models import User
-from django.db.models import QuerySet
 from drf_spectacular.utils import extend_schema
 from rest_framework.decorators import action
 from rest_framework.request import Request
@@ -15,8 +11,6 @@ from nfvportal.portal.config.api.views import run_accepted
 from nfvportal.portal.config.models import RunAction
 from nfvportal.portal.config.netbox.api.serializers import NetBoxSourceSerializer
 from nfvportal.portal.config.netbox.imports import import_start
-from nfvportal.portal.config.netbox.models import Source
-from nfvportal.portal.config.netbox.services import source_delete, source_save
 from nfvportal.portal.web.rest.permissions import AdminOnly
 from nfvportal.portal.web.rest.strict import check_filters
 from nfvportal.portal.web.rest.views import EditViewSet
@@ -28,18 +22,6 @@ class SourceViewSet(EditViewSet):
     serializer_class = NetBoxSourceSerializer
     permission_classes = (AdminOnly,)
     lookup_value_converter = "int"
-
-    def get_queryset(self) -> QuerySet[Source]:
-        """Return all sources."""
-        return Source.objects.all()
-
-    def save_fields(self, entity: Source, fields: Mapping[str, Any]) -> Source:
-        """Save with an audit entry."""
-        return source_save(source=entity, fields=fields, actor=self.request.user)
-
-    def delete_entity(self, entity: Source) -> None:
-        """Delete with an audit entry."""
-        source_delete(source=entity, actor=self.request.user)
 
     @extend_schema(request=None, responses={202: ConfigRunSerializer})
     @action(detail=True, methods=["post"])

@@ -6,29 +6,42 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final
 
+from django.db.models import Model
 from rest_framework import serializers
-
-from nfvportal.portal.config.section import Data, Section
 
 MISSING: Final = "there is no "
 
 
 @contextmanager
-def related_loaded(section: Section, objects: Iterable[Data]) -> Iterator[None]:
-    """Serve the section's related fields from memory for the names in these objects."""
+def related_loaded(
+    fields: Mapping[str, Any], objects: Iterable[Any], load: Callable[[Any, set[str]], Mapping[str, Model]]
+) -> Iterator[None]:
+    """Serve related fields from memory for the names in these objects. ``load`` finds those of one field."""
     names: dict[Any, set[str]] = defaultdict(set)
     for data in objects:
-        for field, name in _references(section.fields, data):
+        for field, name in _references(fields, data):
             names[field].add(name)
     for field, wanted in names.items():
-        kind = field.get_queryset().model._meta.verbose_name
-        field.error_messages["does_not_exist"] = f"{MISSING}{kind} {{value}}"
-        field.to_internal_value = partial(_find, section.related(field, wanted), field.to_internal_value)
+        field.to_internal_value = partial(_find, load(field, wanted), field.to_internal_value)
     try:
         yield
     finally:
         for field in names:
             del field.to_internal_value
+
+
+def missing_reword(fields: Mapping[str, Any]) -> None:
+    """Make the errors of related fields name the kind of object that is missing."""
+    for field in fields.values():
+        item = _item_of(field) or field
+        if isinstance(item, serializers.Serializer):
+            missing_reword(item.fields)
+        elif isinstance(item, serializers.RelatedField) and (rows := item.get_queryset()) is not None:
+            item.error_messages["does_not_exist"] = f"{MISSING}{rows.model._meta.verbose_name} {{value}}"
+
+
+def _item_of(field: Any) -> Any:
+    return getattr(field, "child", None) or getattr(field, "child_relation", None)
 
 
 def _find(loaded: Mapping[str, Any], query: Callable[[Any], Any], name: Any) -> Any:
@@ -42,8 +55,6 @@ def _references(field: Any, value: Any) -> Iterator[tuple[Any, str]]:
             yield from _references(fields[name], value[name])
     elif isinstance(value, list):
         for item in value:
-            yield from _references(
-                getattr(field, "child", None) or getattr(field, "child_relation", None), item
-            )
+            yield from _references(_item_of(field), item)
     elif isinstance(field, serializers.RelatedField) and isinstance(value, str) and value.isprintable():
         yield field, value
