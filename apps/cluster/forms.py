@@ -10,7 +10,7 @@ from apps.cluster.agent.drivers.etcd import ROOT_NEEDED
 from apps.cluster.agent.relay.tunnel import PORT as RELAY_PORT
 from apps.cluster.mapping import SWITCH_ROLE, missing_links
 from apps.cluster.models import Cluster, ClusterKind
-from apps.cluster.services.clusters import EDITABLE, SECRETS, cluster_check, cluster_save
+from apps.cluster.services.clusters import EDITABLE, SECRETS, cluster_save
 from apps.cluster.specs import ROLE, probe_port
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.guided_form import Added, GuidedForm, Step, device_with_roles, site_field
@@ -70,15 +70,6 @@ class ClusterForm(forms.ModelForm[Cluster]):
     def secrets(self) -> dict[str, str]:
         """Return the secrets that were typed."""
         return {name: self.cleaned_data.get(name, "") for name in SECRETS}
-
-    def _post_clean(self) -> None:
-        """Run the service's checks once each field is valid."""
-        super()._post_clean()  # type: ignore[misc]  # Django's own place for this, missing in the stubs
-        if not self.errors:
-            try:
-                cluster_check(cluster=self.instance, secrets=self.secrets())
-            except InvalidInputError as error:
-                self.add_error(error.field or None, error.limit)
 
 
 class ClusterAddForm(ClusterForm, GuidedForm):

@@ -6,7 +6,6 @@ A deployment keeps the instances with which it was applied, so an edit must pass
 from collections.abc import Mapping
 from typing import Any, Final
 
-from django.db import transaction
 from django.db.models import Q
 
 from apps.chains.engine.appliances import APPLIANCES, default_profile
@@ -37,7 +36,6 @@ _PROBES: Final = {
 
 
 @recorded("row")
-@transaction.atomic
 def appliance_save(*, row: Appliance, fields: Mapping[str, Any], actor: Actor) -> Appliance:
     """Create or change an instance.
 
@@ -63,7 +61,6 @@ def appliance_save(*, row: Appliance, fields: Mapping[str, Any], actor: Actor) -
 
 
 @recorded("row")
-@transaction.atomic
 def appliance_delete(*, row: Appliance, actor: Actor) -> None:
     """Delete an instance, and its type if nothing else refers to that.
 

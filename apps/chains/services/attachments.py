@@ -106,11 +106,10 @@ def attachment_delete(point: AttachmentPoint, actor: Actor) -> None:
     Raises:
         InvalidInputError: a chain is deployed there.
     """
-    with transaction.atomic():
-        _check_unused(point.device, [CLASSIFIER_ROLE])
-        if point.pk:
-            point.delete()
-            devices_mark([point.device_id])
+    _check_unused(point.device, [CLASSIFIER_ROLE])
+    if point.pk:
+        point.delete()
+        devices_mark([point.device_id])
 
 
 @recorded("device")
@@ -120,12 +119,11 @@ def roles_remove(*, device: Device, roles: Sequence[str], actor: Actor) -> None:
     Raises:
         InvalidInputError: a chain is deployed there.
     """
-    with transaction.atomic():
-        _check_unused(device, roles)
-        if CLASSIFIER_ROLE in roles:
-            attachment_delete(point=attachment_of(device), actor=actor)
-        device.roles = [role for role in device.roles if role not in roles]
-        entity_save(entity=device, actor=actor)
+    _check_unused(device, roles)
+    if CLASSIFIER_ROLE in roles:
+        attachment_delete(point=attachment_of(device), actor=actor)
+    device.roles = [role for role in device.roles if role not in roles]
+    entity_save(entity=device, actor=actor)
 
 
 def _check_unused(device: Device, roles: Sequence[str]) -> None:

@@ -46,25 +46,24 @@ def chain_create(*, definition: Definition, actor: Actor, note: str = "") -> Cha
     """
     definition = definition_completed(definition)
     definition_check(definition)
-    with transaction.atomic():
-        try:
-            with transaction.atomic():
-                row = Chain.objects.create(
-                    name=definition["name"],
-                    title=definition["title"],
-                    definition=with_sealed_secrets(definition),
-                    updated_at=timezone.now(),
-                    updated_by=name_of(actor),
-                )
-        except IntegrityError as error:
-            raise InvalidInputError(
-                "name", f"must be unique; chain {definition['name']} already exists"
-            ) from error
-        _revision_add(row, actor, note or "created")
-        audit_record(
-            actor=actor, action="chains.chain_create", subject=row.name, before=None, after=row.definition
-        )
-        announce_chain(row)
+    try:
+        with transaction.atomic():
+            row = Chain.objects.create(
+                name=definition["name"],
+                title=definition["title"],
+                definition=with_sealed_secrets(definition),
+                updated_at=timezone.now(),
+                updated_by=name_of(actor),
+            )
+    except IntegrityError as error:
+        raise InvalidInputError(
+            "name", f"must be unique; chain {definition['name']} already exists"
+        ) from error
+    _revision_add(row, actor, note or "created")
+    audit_record(
+        actor=actor, action="chains.chain_create", subject=row.name, before=None, after=row.definition
+    )
+    announce_chain(row)
     return chain_get(row.name)
 
 
@@ -86,24 +85,21 @@ def chain_update(
     """
     if definition["name"] != name:
         raise InvalidInputError("name", f"cannot be changed from {name}; create a new chain instead")
-    with transaction.atomic():
-        row = _locked(name, owner)
-        if check is not None:
-            check(row)
-        before = definition_of(row)
-        definition = definition_completed(_with_known_secrets(definition, before), before["nfs"])
-        definition_check(definition, before["nfs"])
-        if before == definition:
-            return chain_get(name)
-        row.definition, row.title = with_sealed_secrets(definition), definition["title"]
-        row.version += 1
-        row.updated_at, row.updated_by = timezone.now(), name_of(actor)
-        row.save(update_fields=["definition", "title", "version", "updated_at", "updated_by"])
-        _revision_add(row, actor, note)
-        audit_record(
-            actor=actor, action="chains.chain_update", subject=name, before=before, after=row.definition
-        )
-        announce_chain(row)
+    row = _locked(name, owner)
+    if check is not None:
+        check(row)
+    before = definition_of(row)
+    definition = definition_completed(_with_known_secrets(definition, before), before["nfs"])
+    definition_check(definition, before["nfs"])
+    if before == definition:
+        return chain_get(name)
+    row.definition, row.title = with_sealed_secrets(definition), definition["title"]
+    row.version += 1
+    row.updated_at, row.updated_by = timezone.now(), name_of(actor)
+    row.save(update_fields=["definition", "title", "version", "updated_at", "updated_by"])
+    _revision_add(row, actor, note)
+    audit_record(actor=actor, action="chains.chain_update", subject=name, before=before, after=row.definition)
+    announce_chain(row)
     return chain_get(name)
 
 
@@ -132,18 +128,17 @@ def chain_delete(*, name: str, actor: Actor, check: Check | None = None, owner: 
         Http404: there is no such chain.
         InvalidInputError: it is deployed, or another ``owner`` manages it.
     """
-    with transaction.atomic():
-        row = _locked(name, owner)
-        if check is not None:
-            check(row)
-        if row.deployments.filter(status__in=OPEN_STATUSES).exists():
-            raise InvalidInputError("", f"{name} is deployed; undeploy it first")
-        before = row.definition
-        row.deployments.all().delete()
-        SignatureOverride.objects.filter(chain=name).delete()
-        row.delete()
-        audit_record(actor=actor, action="chains.chain_delete", subject=name, before=before, after=None)
-        announce_removed(name)
+    row = _locked(name, owner)
+    if check is not None:
+        check(row)
+    if row.deployments.filter(status__in=OPEN_STATUSES).exists():
+        raise InvalidInputError("", f"{name} is deployed; undeploy it first")
+    before = row.definition
+    row.deployments.all().delete()
+    SignatureOverride.objects.filter(chain=name).delete()
+    row.delete()
+    audit_record(actor=actor, action="chains.chain_delete", subject=name, before=before, after=None)
+    announce_removed(name)
 
 
 def definition_completed(definition: Definition, stored: Sequence[NfJson] = ()) -> Definition:

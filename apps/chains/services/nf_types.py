@@ -81,22 +81,21 @@ def nf_type_update(
     """
     if fields.get("slug", slug) != slug:
         raise InvalidInputError("slug", f"cannot be changed from {slug}; create a new type instead")
-    with transaction.atomic():
-        row = _locked(slug)
-        if check is not None:
-            check(row)
-        is_replaced = fields.get("implementation", row.implementation) != row.implementation
-        if is_replaced and Appliance.objects.filter(nf_type=slug).exists():
-            raise InvalidInputError("implementation", f"follows from the kind of the appliance {slug}")
-        before = nf_type_edited(row)
-        with_fields(row, fields)
-        row.declaration = _declaration(row.implementation)
-        row.profile = declared_profile(row) or row.profile
-        if nf_type_edited(row) == before:
-            return row
-        row.version += 1
-        row.updated_by = name_of(actor)
-        row.save(update_fields=[*fields, "profile", "declaration", "version", "updated_by", "updated_at"])
+    row = _locked(slug)
+    if check is not None:
+        check(row)
+    is_replaced = fields.get("implementation", row.implementation) != row.implementation
+    if is_replaced and Appliance.objects.filter(nf_type=slug).exists():
+        raise InvalidInputError("implementation", f"follows from the kind of the appliance {slug}")
+    before = nf_type_edited(row)
+    with_fields(row, fields)
+    row.declaration = _declaration(row.implementation)
+    row.profile = declared_profile(row) or row.profile
+    if nf_type_edited(row) == before:
+        return row
+    row.version += 1
+    row.updated_by = name_of(actor)
+    row.save(update_fields=[*fields, "profile", "declaration", "version", "updated_by", "updated_at"])
     return row
 
 
@@ -108,26 +107,21 @@ def nf_type_delete(*, slug: str, actor: Actor, check: Check | None = None) -> No
         Http404: there is no such type.
         InvalidInputError: it is built in or installed on a server, or a chain uses it.
     """
-    with transaction.atomic():
-        row = _locked(slug)
-        if check is not None:
-            check(row)
-        if row.is_builtin:
-            raise InvalidInputError("", f"{slug} is built in; it can be edited but not deleted")
-        if servers := servers_declaring(row):
-            raise InvalidInputError(
-                "", f"{slug} is installed on {', '.join(servers[:5])}; uninstall it first"
-            )
-        if appliance := Appliance.objects.filter(nf_type=slug).first():
-            raise InvalidInputError(
-                "", f"{slug} is the type of the appliance {appliance.name}; delete that first"
-            )
-        users = Chain.objects.filter(definition__nfs__contains=[{"type": slug}]).values_list(
-            "name", flat=True
+    row = _locked(slug)
+    if check is not None:
+        check(row)
+    if row.is_builtin:
+        raise InvalidInputError("", f"{slug} is built in; it can be edited but not deleted")
+    if servers := servers_declaring(row):
+        raise InvalidInputError("", f"{slug} is installed on {', '.join(servers[:5])}; uninstall it first")
+    if appliance := Appliance.objects.filter(nf_type=slug).first():
+        raise InvalidInputError(
+            "", f"{slug} is the type of the appliance {appliance.name}; delete that first"
         )
-        if users:
-            raise InvalidInputError("", f"{slug} is used by {', '.join(users[:5])}; edit those chains first")
-        row.delete()
+    users = Chain.objects.filter(definition__nfs__contains=[{"type": slug}]).values_list("name", flat=True)
+    if users:
+        raise InvalidInputError("", f"{slug} is used by {', '.join(users[:5])}; edit those chains first")
+    row.delete()
 
 
 def profiles_follow(rows: Iterable[NfType]) -> None:

@@ -41,7 +41,6 @@ def key_of(rule_set: RuleSet) -> str:
 
 
 @recorded("row")
-@transaction.atomic
 def rule_set_save(row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> RuleSet:
     """Create or change a rule set. A new URL is fetched within a minute.
 
@@ -61,7 +60,6 @@ def rule_set_save(row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> Rule
 
 
 @recorded("row")
-@transaction.atomic
 def rule_set_delete(row: RuleSet, actor: Actor) -> None:
     """Delete a rule set with its versions. Raises ``InvalidInputError`` if a chain uses it."""
     if users := chains_using(row.name):
@@ -113,7 +111,6 @@ def rollout_start(*, row: RuleSet, version: RuleSetVersion | None, user: User | 
 
 
 @recorded("row")
-@transaction.atomic
 def override_save(row: SignatureOverride, fields: Mapping[str, Any], actor: Actor) -> SignatureOverride:
     """Create or change an override; the servers reload their rules.
 
@@ -131,7 +128,6 @@ def override_save(row: SignatureOverride, fields: Mapping[str, Any], actor: Acto
 
 
 @recorded("row")
-@transaction.atomic
 def override_delete(row: SignatureOverride, actor: Actor) -> None:
     """Give a signature its rule's action again."""
     row.delete()

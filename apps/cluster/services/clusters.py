@@ -52,24 +52,23 @@ def cluster_save(*, cluster: Cluster, secrets: Mapping[str, str], actor: Actor |
     Raises:
         InvalidInputError: a field breaks its limit; names the field.
     """
-    with transaction.atomic():
-        stored = Cluster.objects.select_for_update().filter(pk=cluster.pk).first()
-        before = cluster_fields(stored) if stored else None
-        cluster_check(cluster=cluster, secrets=secrets)
-        cluster.save(update_fields=(*EDITABLE, "secrets_sealed") if stored else None)
-        if stored is None and cluster.fixed_probe_port is None:
-            _probe_port_allocate(cluster)
-        after = cluster_fields(cluster)
-        devices_mark((devices_of(stored) if stored else set()) | devices_of(cluster))
-        # It may be another cluster now.
-        if stored and (stored.kind, stored.endpoints) != (cluster.kind, cluster.endpoints):
-            _forget(cluster)
-        has_new_secret = any(secrets.values())
-        if before != after or has_new_secret:
-            action = f"cluster.cluster_{'update' if stored else 'create'}"
-            told = {**after, "has_new_secret": has_new_secret}
-            audit_record(actor=actor, action=action, subject=cluster.name, before=before, after=told)
-        clusters_announce()
+    stored = Cluster.objects.select_for_update().filter(pk=cluster.pk).first()
+    before = cluster_fields(stored) if stored else None
+    cluster_check(cluster=cluster, secrets=secrets)
+    cluster.save(update_fields=(*EDITABLE, "secrets_sealed") if stored else None)
+    if stored is None and cluster.fixed_probe_port is None:
+        _probe_port_allocate(cluster)
+    after = cluster_fields(cluster)
+    devices_mark((devices_of(stored) if stored else set()) | devices_of(cluster))
+    # It may be another cluster now.
+    if stored and (stored.kind, stored.endpoints) != (cluster.kind, cluster.endpoints):
+        _forget(cluster)
+    has_new_secret = any(secrets.values())
+    if before != after or has_new_secret:
+        action = f"cluster.cluster_{'update' if stored else 'create'}"
+        told = {**after, "has_new_secret": has_new_secret}
+        audit_record(actor=actor, action=action, subject=cluster.name, before=before, after=told)
+    clusters_announce()
     return cluster
 
 
@@ -153,17 +152,16 @@ def _probe_port_allocate(cluster: Cluster) -> None:
 @recorded("cluster")
 def cluster_delete(*, cluster: Cluster, actor: Actor) -> None:
     """Delete a cluster here; nothing happens to the cluster itself."""
-    with transaction.atomic():
-        _reject_deployed(cluster)
-        # Readings lock the cluster before its alarms too.
-        before = cluster_fields(Cluster.objects.select_for_update().get(pk=cluster.pk))
-        alarms_clear_where(about=f"cluster:{cluster.pk}")
-        devices_mark(devices_of(cluster))
-        cluster.delete()
-        audit_record(
-            actor=actor, action="cluster.cluster_delete", subject=cluster.name, before=before, after=None
-        )
-        clusters_announce()
+    _reject_deployed(cluster)
+    # Readings lock the cluster before its alarms too.
+    before = cluster_fields(Cluster.objects.select_for_update().get(pk=cluster.pk))
+    alarms_clear_where(about=f"cluster:{cluster.pk}")
+    devices_mark(devices_of(cluster))
+    cluster.delete()
+    audit_record(
+        actor=actor, action="cluster.cluster_delete", subject=cluster.name, before=before, after=None
+    )
+    clusters_announce()
 
 
 def _reject_deployed(cluster: Cluster) -> None:

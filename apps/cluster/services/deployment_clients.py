@@ -4,8 +4,6 @@ import secrets
 from collections.abc import Mapping
 from typing import Any, Final
 
-from django.db import transaction
-
 from apps.cluster.agent.server.spec import CLIENT_USER_PREFIX
 from apps.cluster.models import ClusterKind, Deployment, DeploymentClient
 from apps.cluster.services.certificates import Authority
@@ -20,7 +18,6 @@ CLIENTS_MAX: Final = 200
 
 
 @recorded()
-@transaction.atomic
 def client_issue(
     *,
     deployment: Deployment,
@@ -58,7 +55,6 @@ def client_issue(
 
 
 @recorded("client")
-@transaction.atomic
 def client_update(*, client: DeploymentClient, fields: Mapping[str, Any], actor: Actor) -> DeploymentClient:
     """Change ``allows_nfs``. Other fields are part of the connection file, and may only repeat their value.
 
@@ -77,7 +73,6 @@ def client_update(*, client: DeploymentClient, fields: Mapping[str, Any], actor:
 
 
 @recorded("client")
-@transaction.atomic
 def client_revoke(*, client: DeploymentClient, actor: Actor) -> None:
     """Delete a client. With etcd, this revokes its certificate and deletes its user."""
     deployment = deployment_lock(client.deployment)

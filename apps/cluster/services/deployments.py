@@ -6,8 +6,6 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import count
 from typing import Any, Final
 
-from django.db import transaction
-
 from apps.cluster.agent.server.spec import PEER_NAME, SERVERS_MAX
 from apps.cluster.models import Cluster, ClusterKind, Deployment, DeploymentMember
 from apps.cluster.services.certificates import Authority
@@ -36,7 +34,6 @@ Members = Sequence[Mapping[str, Any]]
 
 
 @recorded()
-@transaction.atomic
 def deployment_create(
     *,
     name: str,
@@ -93,7 +90,6 @@ def deployment_create(
 
 
 @recorded("deployment")
-@transaction.atomic
 def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], actor: Actor) -> Deployment:
     """Change ``members``, ``switch``, ``tries_writes`` or ``SETTINGS``. Other fields may only repeat their value.
 
@@ -120,7 +116,6 @@ def deployment_update(*, deployment: Deployment, fields: Mapping[str, Any], acto
 
 
 @recorded("deployment")
-@transaction.atomic
 def member_replace(
     *, deployment: Deployment, member: Device, device: Device, address: str = "", actor: Actor
 ) -> Deployment:
@@ -139,7 +134,6 @@ def member_replace(
 
 @recorded("deployment", deletes=True)
 @recorded(lambda deployment, **_: [deployment.cluster])  # while it does not count as a monitored one
-@transaction.atomic
 def deployment_delete(*, deployment: Deployment, actor: Actor) -> None:
     """Stop the members and delete the cluster from the portal. The data stays on the devices.
 

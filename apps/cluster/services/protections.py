@@ -105,22 +105,21 @@ def protection_apply(
 ) -> Protection:
     """Plan, and have the switches carry it out; a plan before is replaced without a gap. See ``protection_plan``."""
     plan = protection_plan(cluster=cluster, failures=failures, extra_ms=extra_ms)
-    with transaction.atomic():
-        Cluster.objects.select_for_update().get(pk=cluster.pk)
-        before = Protection.objects.filter(cluster=cluster).first()
-        fields = {
-            "failures": failures,
-            "extra_ms": extra_ms,
-            "network": plan.wiring.row(),
-            "specs": _specs(cluster, plan),
-            "says": plan.says,
-            "applied_by": _name(actor),
-            "applied_at": timezone.now(),
-        }
-        after, _ = Protection.objects.update_or_create(cluster=cluster, defaults=fields)
-        Cluster.objects.filter(pk=cluster.pk).update(requested_protection=None)
-        _record("protect", cluster, before, after, actor)
-        verification_start(cluster_id=cluster.pk, kind=RepairKind.PROTECT)
+    Cluster.objects.select_for_update().get(pk=cluster.pk)
+    before = Protection.objects.filter(cluster=cluster).first()
+    fields = {
+        "failures": failures,
+        "extra_ms": extra_ms,
+        "network": plan.wiring.row(),
+        "specs": _specs(cluster, plan),
+        "says": plan.says,
+        "applied_by": _name(actor),
+        "applied_at": timezone.now(),
+    }
+    after, _ = Protection.objects.update_or_create(cluster=cluster, defaults=fields)
+    Cluster.objects.filter(pk=cluster.pk).update(requested_protection=None)
+    _record("protect", cluster, before, after, actor)
+    verification_start(cluster_id=cluster.pk, kind=RepairKind.PROTECT)
     return after
 
 
@@ -134,11 +133,10 @@ def protection_request(
         return
     _allowance(failures, extra_ms)
     goals = {"failures": failures, "extra_ms": extra_ms}
-    with transaction.atomic():
-        Cluster.objects.filter(pk=cluster.pk).update(requested_protection={**goals, "actor": _name(actor)})
-        audit_record(
-            actor=actor, action="cluster.protection_request", subject=cluster.name, before=None, after=goals
-        )
+    Cluster.objects.filter(pk=cluster.pk).update(requested_protection={**goals, "actor": _name(actor)})
+    audit_record(
+        actor=actor, action="cluster.protection_request", subject=cluster.name, before=None, after=goals
+    )
 
 
 def requested_protections_apply() -> None:
@@ -164,13 +162,12 @@ def requested_protections_apply() -> None:
 @recorded("cluster")
 def protection_undo(*, cluster: Cluster, actor: Actor | str) -> None:
     """Take the routes back; switches forward as before the first *Protect*. Without a protection nothing happens."""
-    with transaction.atomic():
-        Cluster.objects.select_for_update().get(pk=cluster.pk)
-        Cluster.objects.filter(pk=cluster.pk).update(requested_protection=None)
-        if before := Protection.objects.filter(cluster=cluster).first():
-            before.delete()
-            _record("unprotect", cluster, before, None, actor)
-            verification_cancel(cluster_id=cluster.pk, kind=RepairKind.PROTECT)
+    Cluster.objects.select_for_update().get(pk=cluster.pk)
+    Cluster.objects.filter(pk=cluster.pk).update(requested_protection=None)
+    if before := Protection.objects.filter(cluster=cluster).first():
+        before.delete()
+        _record("unprotect", cluster, before, None, actor)
+        verification_cancel(cluster_id=cluster.pk, kind=RepairKind.PROTECT)
 
 
 def _name(actor: Actor | str) -> str:

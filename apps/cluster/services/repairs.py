@@ -42,33 +42,31 @@ def repair_allow(*, cluster: Cluster, repair: str, is_allowed: bool, actor: Acto
         InvalidInputError: only people can do this one.
     """
     choice_of("repair", repair, CARRIED_OUT)
-    with transaction.atomic():
-        row = Cluster.objects.select_for_update().get(pk=cluster.pk)
-        before = row.automatic
-        row.automatic = sorted({*before, repair} if is_allowed else {*before} - {repair})
-        if row.automatic != before:
-            row.save(update_fields=["automatic"])
-            devices_mark(devices_of(row))
-            audit_record(
-                actor=actor, action="cluster.allow", subject=row.name,
-                before={"automatic": before}, after={"automatic": row.automatic},
-            )  # fmt: skip
-            clusters_announce()
+    row = Cluster.objects.select_for_update().get(pk=cluster.pk)
+    before = row.automatic
+    row.automatic = sorted({*before, repair} if is_allowed else {*before} - {repair})
+    if row.automatic != before:
+        row.save(update_fields=["automatic"])
+        devices_mark(devices_of(row))
+        audit_record(
+            actor=actor, action="cluster.allow", subject=row.name,
+            before={"automatic": before}, after={"automatic": row.automatic},
+        )  # fmt: skip
+        clusters_announce()
 
 
 @recorded("cluster")
 def relays_prepare(*, cluster: Cluster, is_prepared: bool, actor: Actor) -> None:
     """Choose whether the agents or the portal run the automatic relay."""
-    with transaction.atomic():
-        if Cluster.objects.filter(pk=cluster.pk, prepares_relays=not is_prepared).update(
-            prepares_relays=is_prepared
-        ):
-            devices_mark(devices_of(cluster))
-            audit_record(
-                actor=actor, action="cluster.allow", subject=cluster.name,
-                before={"prepares_relays": not is_prepared}, after={"prepares_relays": is_prepared},
-            )  # fmt: skip
-            clusters_announce()
+    if Cluster.objects.filter(pk=cluster.pk, prepares_relays=not is_prepared).update(
+        prepares_relays=is_prepared
+    ):
+        devices_mark(devices_of(cluster))
+        audit_record(
+            actor=actor, action="cluster.allow", subject=cluster.name,
+            before={"prepares_relays": not is_prepared}, after={"prepares_relays": is_prepared},
+        )  # fmt: skip
+        clusters_announce()
 
 
 def cluster_repair(*, cluster_id: int) -> None:

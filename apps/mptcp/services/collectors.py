@@ -5,8 +5,6 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from itertools import count
 from typing import Any, Final
 
-from django.db import transaction
-
 from apps.mptcp.models import AssociationDomain, Collector, Sensor
 from apps.mptcp.selectors import DATAGRAM_RATE_MAX, IPFIX_PORT, SFLOW_PORT
 from nfvportal.common.errors import InvalidInputError
@@ -54,28 +52,26 @@ def collector_set(
     if sflow_port == ipfix_port:
         raise InvalidInputError("ipfix_port", "must differ from sflow_port")
     _check_range("datagram_rate_max", datagram_rate_max, RATE_MAX)
-    with transaction.atomic():
-        AssociationDomain.objects.get_or_create(site=device.site)
-        old = Collector.objects.select_for_update().filter(device=device).first()
-        values = {
-            "exporters": _numbered(names, old.exporters if old else []),
-            "sflow_port": sflow_port,
-            "ipfix_port": ipfix_port,
-            "datagram_rate_max": datagram_rate_max,
-        }
-        row, _ = Collector.objects.update_or_create(device=device, defaults=values)
-        _note(device, user, old, row)
+    AssociationDomain.objects.get_or_create(site=device.site)
+    old = Collector.objects.select_for_update().filter(device=device).first()
+    values = {
+        "exporters": _numbered(names, old.exporters if old else []),
+        "sflow_port": sflow_port,
+        "ipfix_port": ipfix_port,
+        "datagram_rate_max": datagram_rate_max,
+    }
+    row, _ = Collector.objects.update_or_create(device=device, defaults=values)
+    _note(device, user, old, row)
     return row
 
 
 @recorded(lambda device, **_: Collector.objects.filter(device=device))
 def collector_stop(*, device: Device, user: Actor) -> None:
     """Take samples of nobody any more; what was found stays."""
-    with transaction.atomic():
-        old = Collector.objects.select_for_update().filter(device=device).first()
-        if old is not None:
-            Collector.objects.filter(device=device).delete()
-            _note(device, user, old, None)
+    old = Collector.objects.select_for_update().filter(device=device).first()
+    if old is not None:
+        Collector.objects.filter(device=device).delete()
+        _note(device, user, old, None)
 
 
 def _numbered(names: Sequence[str], before: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:

@@ -39,25 +39,23 @@ def sensor_add(*, device: Device, interface: str, sampling_ratio: float, actor: 
     Raises:
         InvalidInputError: an enrolled device lacks the interface, or the ratio is out of range.
     """
-    with transaction.atomic():
-        if not device.token_hash and not device.interfaces.filter(name=interface).exists():
-            entity_save(entity=Interface(device=device, name=interface), actor=actor)
-        row = sensor_set(device=device, interface=interface, sampling_ratio=sampling_ratio)
-        after = {"interface": interface, "sampling_ratio": sampling_ratio}
-        audit_record(actor=actor, action="mptcp.sensor_set", subject=device.name, before=None, after=after)
+    if not device.token_hash and not device.interfaces.filter(name=interface).exists():
+        entity_save(entity=Interface(device=device, name=interface), actor=actor)
+    row = sensor_set(device=device, interface=interface, sampling_ratio=sampling_ratio)
+    after = {"interface": interface, "sampling_ratio": sampling_ratio}
+    audit_record(actor=actor, action="mptcp.sensor_set", subject=device.name, before=None, after=after)
     return row
 
 
 @recorded(lambda device, **_: Sensor.objects.filter(device=device))
 def sensor_change(*, device: Device, interface: str | None, sampling_ratio: float, actor: Actor) -> None:
     """Like ``sensor_set``, or ``sensor_stop`` if ``interface`` is ``None``, with an audit entry."""
-    with transaction.atomic():
-        if interface is None:
-            sensor_stop(device=device)
-        else:
-            sensor_set(device=device, interface=interface, sampling_ratio=sampling_ratio)
-        after = {"interface": interface, "sampling_ratio": sampling_ratio}
-        audit_record(actor=actor, action="mptcp.sensor_set", subject=device.name, before=None, after=after)
+    if interface is None:
+        sensor_stop(device=device)
+    else:
+        sensor_set(device=device, interface=interface, sampling_ratio=sampling_ratio)
+    after = {"interface": interface, "sampling_ratio": sampling_ratio}
+    audit_record(actor=actor, action="mptcp.sensor_set", subject=device.name, before=None, after=after)
 
 
 def sensor_stop(*, device: Device) -> None:

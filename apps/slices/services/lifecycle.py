@@ -64,7 +64,6 @@ def slices_lock(*, wait: bool = True) -> bool:
 
 
 @recorded("row")
-@transaction.atomic
 def slice_save(
     row: Slice | None, fields: Mapping[str, Any], actor: AnyUser | None, *, may_wait: bool = False
 ) -> Slice:
@@ -105,7 +104,6 @@ def slice_save(
 
 
 @recorded("row")
-@transaction.atomic
 def slice_delete(row: Slice, actor: AnyUser | None) -> None:
     """Delete a slice and release its parts. Raises ``StateConflictError`` if an app that holds one is disabled."""
     slices_lock()

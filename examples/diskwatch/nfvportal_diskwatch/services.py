@@ -15,7 +15,6 @@ from nfvportal_diskwatch.models import Disk
 
 
 @recorded("disk")
-@transaction.atomic
 def disk_save(disk: Disk, fields: Mapping[str, Any], actor: AnyUser | None) -> Disk:
     """Create or change a disk; the affected devices get a new spec after the commit."""
     before, former_device = model_to_dict(disk) if disk.pk else None, disk.device_id

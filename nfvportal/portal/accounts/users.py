@@ -6,7 +6,6 @@ from typing import Any, Final
 from allauth.socialaccount.models import SocialAccount
 from django.conf import settings
 from django.contrib.auth.models import Group, User
-from django.db import transaction
 from django.db.models import QuerySet
 
 from nfvportal.portal.accounts.access import RANK, AnyUser, Role, role_of
@@ -44,7 +43,6 @@ def user_fields(user: User) -> dict[str, Any]:
 
 
 @recorded("user")
-@transaction.atomic
 def user_save(*, user: User | None, fields: Mapping[str, Any], actor: AnyUser) -> User:
     """Create a user without a password, or change the given fields of one. A lower role revokes the user's tokens.
 
@@ -75,7 +73,6 @@ def user_save(*, user: User | None, fields: Mapping[str, Any], actor: AnyUser) -
 
 
 @recorded("user")
-@transaction.atomic
 def user_delete(*, user: User, actor: AnyUser) -> None:
     """Delete a row of ``user_list`` and end its access."""
     audit_record(

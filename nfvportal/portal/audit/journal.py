@@ -7,7 +7,7 @@ sections tell what has changed, and that is stored as one change set and as audi
 import inspect
 import json
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import wraps
@@ -72,9 +72,10 @@ def section_of(model: type[Model], actor: object) -> Any:
 def recorded(
     rows: str | Callable[..., Iterable[Model]] = "", *, deletes: bool = False
 ) -> Callable[[Callable[P, T]], Callable[P, T]]:
-    """Decorate a service with an argument ``actor`` or ``user``. A row that it returns may be a new one.
+    """Decorate a service with an argument ``actor`` or ``user``. It then writes all or nothing.
 
-    What the portal or an agent does by itself is audited, but not listed as a change.
+    A row that it returns may be a new one. What the portal or an agent does by itself is audited,
+    but not listed as a change.
 
     Args:
         rows: the argument that holds the row, or a function of all arguments that finds the rows.
@@ -86,8 +87,8 @@ def recorded(
 
         @wraps(service)
         def run(*args: P.args, **kwargs: P.kwargs) -> T:
-            given, outer = signature.bind(*args, **kwargs).arguments, _recorder.get()
-            with nullcontext(outer) if outer else journal() as recorder:
+            given = signature.bind(*args, **kwargs).arguments
+            with journal() as recorder:
                 recorder.actor = recorder.actor or _name_of(given.get("actor", given.get("user")))
                 recorder.watch(rows(**given) if callable(rows) else [given.get(rows)], deletes=deletes)
                 result = service(*args, **kwargs)

@@ -29,7 +29,6 @@ EDITABLE: Final = (
 
 
 @recorded("rule")
-@transaction.atomic
 def rule_save(rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
     """Create or change a rule, which from now on runs with the actor's permissions. Even a broken one can be disabled.
 
@@ -61,7 +60,6 @@ def rule_save(rule: Rule, fields: Mapping[str, Any], actor: AnyUser) -> Rule:
 
 
 @recorded("rule")
-@transaction.atomic
 def rule_delete(rule: Rule, actor: AnyUser) -> None:
     """Delete a rule. Its history stays, and undos that it scheduled still happen."""
     _check_actor(rule, actor)

@@ -284,27 +284,26 @@ def entity_delete(
         InvalidInputError: others still need it, or it is at work; names them.
     """
     kind = type(entity)._meta.model_name
-    with transaction.atomic():
-        subject = str(entity)
-        if users := ", ".join(without_others([entity])[:5]):
-            words = f"{subject} is the only {kind} of {users}, and an empty selection means all"
-            raise InvalidInputError("", f"{words}; select another there first, or delete that entry")
-        if isinstance(entity, Device):
-            if not even_if_active and (why := why_kept(entity)):
-                raise InvalidInputError("roles", why)
-            _device_remember(entity)
-            alarms_clear_where(device_id=entity.pk)
-            device_announce(entity.pk)
-        elif isinstance(entity, Site):
-            alarms_clear_where(site_id=entity.pk)
-        _affected_mark([entity])
-        try:
-            entity.delete()
-        except ProtectedError as error:
-            users = ", ".join(sorted(str(user) for user in list(error.protected_objects)[:5]))
-            raise InvalidInputError(
-                "", f"{subject} is still used by {users}; delete or change these first"
-            ) from error
+    subject = str(entity)
+    if users := ", ".join(without_others([entity])[:5]):
+        words = f"{subject} is the only {kind} of {users}, and an empty selection means all"
+        raise InvalidInputError("", f"{words}; select another there first, or delete that entry")
+    if isinstance(entity, Device):
+        if not even_if_active and (why := why_kept(entity)):
+            raise InvalidInputError("roles", why)
+        _device_remember(entity)
+        alarms_clear_where(device_id=entity.pk)
+        device_announce(entity.pk)
+    elif isinstance(entity, Site):
+        alarms_clear_where(site_id=entity.pk)
+    _affected_mark([entity])
+    try:
+        entity.delete()
+    except ProtectedError as error:
+        users = ", ".join(sorted(str(user) for user in list(error.protected_objects)[:5]))
+        raise InvalidInputError(
+            "", f"{subject} is still used by {users}; delete or change these first"
+        ) from error
 
 
 def without_others(entities: Sequence[models.Model]) -> list[str]:

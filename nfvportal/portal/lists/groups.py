@@ -4,8 +4,6 @@ from collections.abc import Collection, Iterator, Mapping
 from pkgutil import resolve_name
 from typing import Any, Final
 
-from django.db import transaction
-
 from nfvportal.common.checks import list_of, text_of
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.groups import (
@@ -91,7 +89,6 @@ def group_save(row: RuleGroup, fields: Mapping[str, Any], actor: Actor) -> RuleG
 
 
 @recorded("row")
-@transaction.atomic
 def group_delete(row: RuleGroup, actor: Actor) -> None:
     """Delete a group. Raises ``InvalidInputError`` if it is in use."""
     if titles := [use.title for use in _uses_of(row.reference)]:

@@ -34,7 +34,6 @@ def host_of(url: str) -> str:
 
 
 @recorded("row")
-@transaction.atomic
 def list_save(row: BlockList, fields: Mapping[str, Any], actor: Actor) -> BlockList:
     """Create or change a list. Typed entries apply at once; a job reads any other source.
 
@@ -58,7 +57,6 @@ def list_save(row: BlockList, fields: Mapping[str, Any], actor: Actor) -> BlockL
 
 
 @recorded("row")
-@transaction.atomic
 def list_delete(row: BlockList, actor: Actor) -> None:
     """Delete a list with its versions. Raises ``InvalidInputError`` if it is in use."""
     if uses := [use.title for use in uses_of(row.name) if not use.is_ending]:

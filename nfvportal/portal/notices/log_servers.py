@@ -3,8 +3,6 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from django.db import transaction
-
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.export.syslog import Receiver, parse_certificates, parse_server_host
 from nfvportal.portal.alarms.services import alarm_clear
@@ -56,7 +54,6 @@ def log_server_save(row: LogServer, fields: Mapping[str, Any], actor: Actor) -> 
 
 
 @recorded("row")
-@transaction.atomic
 def log_server_delete(row: LogServer, actor: Actor) -> None:
     """Delete a server. Gateways discard the records that wait for it."""
     alarm_clear(kind=NOT_DELIVERED, key=alarm_key(row))

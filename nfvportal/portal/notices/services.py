@@ -82,15 +82,12 @@ def recipient_save(*, recipient: Recipient, sites: Iterable[Site] | None, actor:
 
     What still waits for one that is switched off is given up.
     """
-    with transaction.atomic():
-        _save(recipient)
-        if sites is not None:
-            recipient.sites.set(sites)
-        if not recipient.is_active:
-            recipient.notices.filter(retry_at__isnull=False).update(
-                retry_at=None, error="recipient deactivated"
-            )
-            alarm_clear(kind=UNREACHABLE, key=f"recipient:{recipient.pk}")
+    _save(recipient)
+    if sites is not None:
+        recipient.sites.set(sites)
+    if not recipient.is_active:
+        recipient.notices.filter(retry_at__isnull=False).update(retry_at=None, error="recipient deactivated")
+        alarm_clear(kind=UNREACHABLE, key=f"recipient:{recipient.pk}")
     return recipient
 
 
@@ -104,19 +101,17 @@ def silence_save(*, silence: Silence, actor: Actor) -> Silence:
     sites = sites_of(actor)
     if sites is not None and silence.site_id not in sites:
         raise InvalidInputError("site", "must be one of the sites that your account is restricted to")
-    with transaction.atomic():
-        silence.created_by = silence.created_by or actor.get_username()
-        _save(silence)
+    silence.created_by = silence.created_by or actor.get_username()
+    _save(silence)
     return silence
 
 
 @recorded("entity")
 def entity_delete(*, entity: Recipient | Silence, actor: Actor) -> None:
     """Delete a recipient with the messages it got, or a silence."""
-    with transaction.atomic():
-        if isinstance(entity, Recipient):
-            alarm_clear(kind=UNREACHABLE, key=f"recipient:{entity.pk}")
-        entity.delete()
+    if isinstance(entity, Recipient):
+        alarm_clear(kind=UNREACHABLE, key=f"recipient:{entity.pk}")
+    entity.delete()
 
 
 def recipient_test(*, recipient: Recipient, actor: Actor) -> Notice:

@@ -4,8 +4,6 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from django.db import transaction
-
 from apps.wan.dynamic_dns.portal.models import DynamicDns
 from apps.wan.formats.remote_spec import NSUPDATE, parse_server, parse_word
 from apps.wan.lan.engine.values import parse_domain
@@ -72,7 +70,6 @@ def _clean(row: DynamicDns) -> None:
 
 
 @recorded("row")
-@transaction.atomic
 def dynamic_dns_delete(row: DynamicDns, actor: Actor) -> None:
     """Stop the updates. The name keeps its last address."""
     DynamicDns.objects.filter(pk=row.pk).delete()

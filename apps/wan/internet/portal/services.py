@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from django.core.exceptions import ValidationError
-from django.db import transaction
 from django.db.models import Q
 
 from apps.wan.forwards.portal.services import forwards_check
@@ -65,7 +64,6 @@ def wan_settings_save(settings: WanSettings, fields: Mapping[str, Any], actor: A
 
 
 @recorded("settings")
-@transaction.atomic
 def wan_settings_delete(settings: WanSettings, actor: Actor) -> None:
     """Leave a gateway unmanaged and without QoS.
 

@@ -3,8 +3,6 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from django.db import transaction
-
 from apps.wan.ipsec.portal.checks import peer_clean, secrets_check
 from apps.wan.ipsec.portal.models import SECRETS, TUNNEL_STEMS, IpsecPeer
 from apps.wan.ipsec.portal.reports import alarm_key, alarm_update
@@ -57,11 +55,10 @@ def peer_save(peer: IpsecPeer, fields: Mapping[str, Any], actor: Actor) -> Ipsec
 @recorded("peer")
 def peer_delete(peer: IpsecPeer, actor: Actor) -> None:
     """Delete a peer. Its prefixes are then routed like any others."""
-    with transaction.atomic():
-        routing_lock()
-        alarms_clear_where(about=alarm_key(peer))
-        peer.delete()
-        defer(with_peers_mark, [peer.gateway_id])
+    routing_lock()
+    alarms_clear_where(about=alarm_key(peer))
+    peer.delete()
+    defer(with_peers_mark, [peer.gateway_id])
 
 
 def peer_secrets_remove(*, gateway: Device) -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from django.db import models, transaction
+from django.db import models
 
 from apps.wan.formats.lan_spec import HEADQUARTERS
 from apps.wan.formats.remote_spec import REMOTE_INTERFACE
@@ -177,23 +177,17 @@ def lan_delete(*, row: LanRow, actor: Actor) -> None:
     Raises:
         InvalidInputError: it is a policy or an address in use, or the only network of a branch.
     """
-    with transaction.atomic():
-        if isinstance(row, LanNetwork):
-            routing_lock()
-            if (
-                row.interface == REMOTE_INTERFACE
-                and RemoteAccess.objects.filter(gateway=row.gateway_id).exists()
-            ):
-                raise InvalidInputError("", "remote access uses this network; turn that off first")
-        if isinstance(row, ZonePolicy) and (
-            users := list(row.users.values_list("gateway__name", flat=True)[:5])
-        ):
-            raise InvalidInputError("", f"zone policy {row} is in use at {', '.join(users)}")
-        if isinstance(row, PublicAddress):
-            unused_check(row)
-        before = _edited(row)
-        type(row).objects.filter(pk=row.pk).delete()
-        _publish([_Version(row, before, None)], actor)
+    if isinstance(row, LanNetwork):
+        routing_lock()
+        if row.interface == REMOTE_INTERFACE and RemoteAccess.objects.filter(gateway=row.gateway_id).exists():
+            raise InvalidInputError("", "remote access uses this network; turn that off first")
+    if isinstance(row, ZonePolicy) and (users := list(row.users.values_list("gateway__name", flat=True)[:5])):
+        raise InvalidInputError("", f"zone policy {row} is in use at {', '.join(users)}")
+    if isinstance(row, PublicAddress):
+        unused_check(row)
+    before = _edited(row)
+    type(row).objects.filter(pk=row.pk).delete()
+    _publish([_Version(row, before, None)], actor)
 
 
 def _denying_gateways(versions: Sequence[_Version], site: SiteRows) -> list[int]:

@@ -82,24 +82,23 @@ def map_set(
     Raises:
         InvalidInputError: an index or a link is unknown, or the pair was deleted.
     """
-    with transaction.atomic():
-        locked = _locked(pair.pk)
-        if locked is None:
-            raise InvalidInputError("pair", f"{pair.name} was deleted")
-        links = {row.link.name: row for row in locked.links.all()}
-        subnets = {row.index: row for row in locked.subnets.all()}
-        before = mapping_to_json(home_of(subnets.values(), links.values()))
-        for index, name in homes.items():
-            if index not in subnets:
-                raise InvalidInputError(f"mapping.{index}", f"must be one of {', '.join(map(str, subnets))}")
-            if name not in links:
-                raise InvalidInputError(f"mapping.{index}", f"must be one of {', '.join(links)}")
-            subnets[index].home = links[name]
-            subnets[index].save(update_fields=["home"])
-        after = mapping_to_json(home_of(subnets.values(), links.values()))
-        audit_record(actor=actor, action="wan.map_set", subject=locked.name, before=before, after=after)
-        name = actor.get_username() if not isinstance(actor, AnonymousUser) else ""
-        return _epoch_start(locked, planned_map(locked), reason=reason or "set by an operator", actor=name)
+    locked = _locked(pair.pk)
+    if locked is None:
+        raise InvalidInputError("pair", f"{pair.name} was deleted")
+    links = {row.link.name: row for row in locked.links.all()}
+    subnets = {row.index: row for row in locked.subnets.all()}
+    before = mapping_to_json(home_of(subnets.values(), links.values()))
+    for index, name in homes.items():
+        if index not in subnets:
+            raise InvalidInputError(f"mapping.{index}", f"must be one of {', '.join(map(str, subnets))}")
+        if name not in links:
+            raise InvalidInputError(f"mapping.{index}", f"must be one of {', '.join(links)}")
+        subnets[index].home = links[name]
+        subnets[index].save(update_fields=["home"])
+    after = mapping_to_json(home_of(subnets.values(), links.values()))
+    audit_record(actor=actor, action="wan.map_set", subject=locked.name, before=before, after=after)
+    name = actor.get_username() if not isinstance(actor, AnonymousUser) else ""
+    return _epoch_start(locked, planned_map(locked), reason=reason or "set by an operator", actor=name)
 
 
 def _locked(pair_id: int) -> SitePair | None:

@@ -307,7 +307,6 @@ def pair_delete(*, pair: SitePair, actor: Actor) -> None:
 
 
 @recorded(lambda pairs, **_: pairs)
-@transaction.atomic
 def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
     """Delete site pairs together, without keeping their links for reports."""
     ends = [end for pair in pairs for end in _ends(pair, -1)]

@@ -55,7 +55,6 @@ def access_save(access: RemoteAccess, fields: Mapping[str, Any], actor: Actor) -
 
 
 @recorded("access")
-@transaction.atomic
 def access_delete(access: RemoteAccess, actor: Actor) -> None:
     """Turn remote access off, and delete its key and all its devices."""
     RemoteAccess.objects.filter(pk=access.pk).delete()
@@ -106,7 +105,6 @@ def group_save(group: PeopleGroup, fields: Mapping[str, Any], actor: Actor) -> P
 
 
 @recorded("group")
-@transaction.atomic
 def group_delete(group: PeopleGroup, actor: Actor) -> None:
     """Delete a group that no rule names: its members would escape a denial."""
     for policy in ZonePolicy.objects.filter(rules__icontains=f"group:{group.name}"):

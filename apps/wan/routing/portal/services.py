@@ -4,8 +4,6 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from django.db import transaction
-
 from apps.wan.firewall.portal.services import other_branches_mark
 from apps.wan.formats.gateway_spec import MAX_NEIGHBOURS, parse_password, parse_unicast
 from apps.wan.routing.portal.bgp_sessions import alarm_key
@@ -81,14 +79,13 @@ def _is_new(password: str, neighbour: BgpNeighbour) -> bool:
 @recorded("row")
 def routing_delete(row: GatewayRouting | BgpNeighbour, actor: Actor) -> None:
     """Restore a gateway's default settings, or delete a neighbour and withdraw its prefixes."""
-    with transaction.atomic():
-        routing_lock()
-        if isinstance(row, BgpNeighbour):
-            alarms_clear_where(about=alarm_key(row))
-            hubs = row.gateway.pairs_a.values_list("gateway_b", flat=True)
-            defer(other_branches_mark, [(hub, prefix) for hub in hubs for prefix in row.accepted])
-        row.delete()
-        _publish(row)
+    routing_lock()
+    if isinstance(row, BgpNeighbour):
+        alarms_clear_where(about=alarm_key(row))
+        hubs = row.gateway.pairs_a.values_list("gateway_b", flat=True)
+        defer(other_branches_mark, [(hub, prefix) for hub in hubs for prefix in row.accepted])
+    row.delete()
+    _publish(row)
 
 
 def _assign(row: GatewayRouting | BgpNeighbour, fields: Mapping[str, Any]) -> None:

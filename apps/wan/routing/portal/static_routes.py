@@ -4,8 +4,6 @@ from collections.abc import Mapping
 from ipaddress import ip_address, ip_network
 from typing import Any, Final
 
-from django.db import transaction
-
 from apps.wan.firewall.portal.services import former_networks_keep, other_branches_mark
 from apps.wan.formats.gateway_spec import parse_unicast
 from apps.wan.formats.lan_spec import MAX_ROUTES
@@ -50,7 +48,6 @@ def route_save(row: StaticRoute, fields: Mapping[str, Any], actor: Actor) -> Sta
 
 
 @recorded("row")
-@transaction.atomic
 def route_delete(row: StaticRoute, actor: Actor) -> None:
     """Delete a route, and withdraw it from the other sites."""
     routing_lock()

@@ -59,18 +59,17 @@ def standby_save(*, standby: Standby, actor: Actor) -> Standby:
     Raises:
         InvalidInputError: names the field.
     """
-    with transaction.atomic():
-        stored = Standby.objects.select_for_update().filter(pk=standby.pk).first()
-        if stored and stored.gateway != standby.gateway:
-            raise InvalidInputError("gateway", "cannot be changed")
-        is_needed = stored and stored.at_work not in (standby.gateway, standby.device)
-        if is_needed and standby.gateway.status != DeviceStatus.ONLINE:
-            raise InvalidInputError("device", f"is the only working gateway: {standby.gateway} is offline")
-        _check(standby)
-        standby.addresses = ["=".join(each) for each in parse_shared("addresses", standby.addresses)]
-        standby.save(update_fields=["device", "addresses", "router_id"] if stored else None)
-        _election_record(standby)
-        _tell(standby, stored.device_id if stored else None)
+    stored = Standby.objects.select_for_update().filter(pk=standby.pk).first()
+    if stored and stored.gateway != standby.gateway:
+        raise InvalidInputError("gateway", "cannot be changed")
+    is_needed = stored and stored.at_work not in (standby.gateway, standby.device)
+    if is_needed and standby.gateway.status != DeviceStatus.ONLINE:
+        raise InvalidInputError("device", f"is the only working gateway: {standby.gateway} is offline")
+    _check(standby)
+    standby.addresses = ["=".join(each) for each in parse_shared("addresses", standby.addresses)]
+    standby.save(update_fields=["device", "addresses", "router_id"] if stored else None)
+    _election_record(standby)
+    _tell(standby, stored.device_id if stored else None)
     return standby
 
 
@@ -102,10 +101,9 @@ def standby_delete(*, standby: Standby, actor: Actor) -> None:
                 f"{state.device} has not applied the removal yet: wait, or delete the device if it is gone"
             )
             raise InvalidInputError("device", words)
-    with transaction.atomic():
-        alarm_clear(kind=BOTH_ACTIVE, key=f"device:{standby.gateway_id}")
-        _tell(standby)
-        standby.delete()
+    alarm_clear(kind=BOTH_ACTIVE, key=f"device:{standby.gateway_id}")
+    _tell(standby)
+    standby.delete()
 
 
 def _election_record(standby: Standby) -> None:

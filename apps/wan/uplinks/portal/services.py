@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Any
 
-from django.db import transaction
 from django.utils import timezone
 
 from apps.wan.firewall.portal.services import uplinks_keep
@@ -40,26 +39,25 @@ def uplink_save(uplink: Uplink, fields: Mapping[str, Any], actor: Actor) -> Upli
     Raises:
         InvalidInputError: names the field.
     """
-    with transaction.atomic():
-        before = uplink.provider_values if uplink.pk else None
-        if before:
-            for name, value in (("gateway", uplink.gateway), ("interface", uplink.interface.name)):
-                if fields.get(name, value) != value:
-                    raise InvalidInputError(name, "cannot be changed; add another uplink instead")
-        else:
-            _place(uplink, fields["gateway"], fields["interface"], actor)
-        for name in fields.keys() & PROVIDER_FIELDS:
-            setattr(uplink, name, fields[name])
-        with validation_reported(uplink):
-            fields_clean(uplink)
-            uplink.save(update_fields=PROVIDER_FIELDS if before else None)
-        gateway, after = uplink.gateway, uplink.provider_values
-        if not WanSettings.objects.filter(gateway=gateway).exists():
-            wan_settings_save(settings=WanSettings(), fields={"gateway": gateway}, actor=actor)
-        if before != after:
-            if changed := {name: after[name] for name in after if before and before[name] != after[name]}:
-                Link.objects.filter(wan__uplink=uplink).update(**changed)
-            _publish(gateway)
+    before = uplink.provider_values if uplink.pk else None
+    if before:
+        for name, value in (("gateway", uplink.gateway), ("interface", uplink.interface.name)):
+            if fields.get(name, value) != value:
+                raise InvalidInputError(name, "cannot be changed; add another uplink instead")
+    else:
+        _place(uplink, fields["gateway"], fields["interface"], actor)
+    for name in fields.keys() & PROVIDER_FIELDS:
+        setattr(uplink, name, fields[name])
+    with validation_reported(uplink):
+        fields_clean(uplink)
+        uplink.save(update_fields=PROVIDER_FIELDS if before else None)
+    gateway, after = uplink.gateway, uplink.provider_values
+    if not WanSettings.objects.filter(gateway=gateway).exists():
+        wan_settings_save(settings=WanSettings(), fields={"gateway": gateway}, actor=actor)
+    if before != after:
+        if changed := {name: after[name] for name in after if before and before[name] != after[name]}:
+            Link.objects.filter(wan__uplink=uplink).update(**changed)
+        _publish(gateway)
     return uplink
 
 
@@ -85,7 +83,6 @@ def _free_number(field: str, others: Collection[Uplink], wanted: int | None = No
 
 
 @recorded("uplink")
-@transaction.atomic
 def uplink_delete(uplink: Uplink, actor: Actor) -> None:
     """Delete an uplink. Its interface keeps the firewall, and reports keep its past.
 

@@ -6,7 +6,6 @@ from urllib.parse import urlsplit
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.core.exceptions import ValidationError
-from django.db import transaction
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.services import alarms_clear_where
@@ -65,10 +64,9 @@ def source_save(source: Source, fields: Mapping[str, Any], actor: Actor) -> Sour
 @recorded("source")
 def source_delete(source: Source, actor: Actor) -> None:
     """Delete a source. The objects that it imported stay."""
-    with transaction.atomic():
-        key = alarm_key(source)
-        source.delete()  # waits for a sweep that could still report the alarm
-        alarms_clear_where(about=key)
+    key = alarm_key(source)
+    source.delete()  # waits for a sweep that could still report the alarm
+    alarms_clear_where(about=key)
 
 
 def alarm_key(source: Source) -> str:
