@@ -78,7 +78,7 @@ class NfTypes(Section):
     """Custom NF types, and changes to built-in ones."""
 
     serializer = NfTypeBodySerializer
-    audit = "chains.nf_type"
+    audit = "chains.nf_type_{}"
     key = ("slug",)
     reads, writes = Role.VIEWER, Role.OPERATOR
     title = "NF type"
@@ -148,7 +148,7 @@ class AttachmentPoints(Section):
 
     serializer = AttachmentPointSerializer
     services = Services(attachment_save, attachment_delete)
-    audit = "chains.attachment"
+    audit = "chains.attachment_{}"
     key = ("device",)
     key_lookup = "device__name"
     reads = Role.VIEWER
@@ -214,7 +214,7 @@ class Appliances(Section):
     """Virtual machines, containers and boxes that chains use, by a chain server's interfaces to them."""
 
     serializer = ApplianceSerializer
-    audit = "chains.appliance"
+    audit = "chains.appliance_{}"
     reads = Role.VIEWER
     site_paths = ("device__site",)
     manual = "chains/appliances.md"
@@ -255,7 +255,7 @@ class RuleSets(Section):
 
     serializer = RuleSetSerializer
     services = Services(rule_set_save, rule_set_delete)
-    audit = "chains.rule_set"
+    audit = "chains.rule_set_{}"
     unrecorded = ("url",)
     manual = "chains/suricata.md"
     loses = "versions and uploaded rules"
@@ -278,7 +278,7 @@ class SignatureOverrides(Section):
 
     serializer = SignatureOverrideSerializer
     services = Services(override_save, override_delete)
-    audit = "chains.signature_override"
+    audit = "chains.signature_override_{}"
     key = ("chain", "sid")
     reads, writes = Role.VIEWER, Role.OPERATOR
     manual = "chains/suricata.md"

@@ -8,7 +8,7 @@ from rest_framework import serializers
 from apps.mptcp.api.sensor_serializers import CollectorChangeSerializer, SensorChangeSerializer
 from apps.mptcp.api.serializers import SubscriptionCreateSerializer
 from apps.mptcp.models import Collector, Sensor, Subscription
-from apps.mptcp.services.collectors import AUDITED, collector_set, collector_stop
+from apps.mptcp.services.collectors import collector_set, collector_stop
 from apps.mptcp.services.sensors import sensor_change
 from apps.mptcp.services.webhooks import subscription_create, subscription_delete, subscription_update
 from apps.mptcp.specs import COLLECTOR_ROLE, SENSOR_ROLE
@@ -47,6 +47,7 @@ class Sensors(Section):
     """Sensors: which interface of a device is sampled, and at what rate."""
 
     serializer = SensorConfigSerializer
+    audit = "mptcp.sensor_set"
     key = ("device",)
     key_lookup = "device__name"
     reads, writes = Role.VIEWER, Role.OPERATOR
@@ -80,11 +81,16 @@ class Sensors(Section):
         """Return the list of sensors."""
         return "/mptcp/sensors/"
 
+    def audit_subject(self, row: Sensor) -> str:
+        """Return its device."""
+        return row.device.name
+
 
 class Collectors(Section):
     """sFlow and IPFIX collectors."""
 
     serializer = CollectorConfigSerializer
+    audit = "mptcp.collector_set"
     key = ("device",)
     key_lookup = "device__name"
     reads, writes = Role.VIEWER, Role.OPERATOR
@@ -104,7 +110,7 @@ class Collectors(Section):
 
     def represent(self, row: Collector) -> Data:
         """Return the collector's settings."""
-        settings = {name: getattr(row, name) for name in AUDITED}
+        settings = {name: getattr(row, name) for name in ("sflow_port", "ipfix_port", "datagram_rate_max")}
         return {"device": row.device.name, "exporters": row.addresses, **settings}
 
     def save(self, row: Collector | None, fields: Data) -> Collector:
@@ -120,12 +126,16 @@ class Collectors(Section):
         """Return the list of collectors."""
         return "/mptcp/collectors/"
 
+    def audit_subject(self, row: Collector) -> str:
+        """Return its device."""
+        return row.device.name
+
 
 class Subscriptions(Section):
     """Webhooks that receive the changes of MPTCP connections."""
 
     serializer = SubscriptionConfigSerializer
-    audit = "mptcp.subscription"
+    audit = "mptcp.subscription_{}"
     secrets = ("secret",)
     unordered = ("kinds",)
     excluded = ("after",)

@@ -21,7 +21,7 @@ class Slices(Section):
     """Network slices. One whose links or devices are not ready is stored, and admitted later."""
 
     serializer = SliceSerializer
-    audit = "slices.slice"
+    audit = "slices.slice_{}"
     reads, writes = Role.VIEWER, Role.OPERATOR
     site_paths = ("source", "destination")
     address_fields = ("matches",)

@@ -47,7 +47,7 @@ class Deployments(Section):
     """Clusters that the portal runs on devices."""
 
     serializer = DeploymentConfigSerializer
-    audit = "cluster.deployment"
+    audit = "cluster.deployment_{}"
     key_lookup = "cluster__name"
     unordered = ("offloads", "automatic_repairs")
     covers = ("cluster.DeploymentMember",)
@@ -115,7 +115,7 @@ class Clients(Section):
     """Clients of deployed clusters."""
 
     serializer = ClusterClientSerializer
-    audit = "cluster.client"
+    audit = "cluster.client_{}"
     key = ("cluster", "name")
     key_lookup = "deployment__cluster__name"
     reads = Role.VIEWER

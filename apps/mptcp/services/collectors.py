@@ -9,7 +9,6 @@ from apps.mptcp.models import AssociationDomain, Collector, Sensor
 from apps.mptcp.selectors import DATAGRAM_RATE_MAX, IPFIX_PORT, SFLOW_PORT
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.services import Actor
@@ -17,7 +16,6 @@ from nfvportal.portal.inventory.services import Actor
 EXPORTERS_MAX: Final = 256
 RATE_MAX: Final = 100_000
 PORT_MAX: Final = 65_535
-AUDITED: Final = ("sflow_port", "ipfix_port", "datagram_rate_max")
 Network = IPv4Network | IPv6Network
 
 
@@ -61,17 +59,15 @@ def collector_set(
         "datagram_rate_max": datagram_rate_max,
     }
     row, _ = Collector.objects.update_or_create(device=device, defaults=values)
-    _note(device, user, old, row)
+    devices_mark([device.pk])
     return row
 
 
 @recorded(lambda device, **_: Collector.objects.filter(device=device))
 def collector_stop(*, device: Device, user: Actor) -> None:
     """Take samples of nobody any more; what was found stays."""
-    old = Collector.objects.select_for_update().filter(device=device).first()
-    if old is not None:
-        Collector.objects.filter(device=device).delete()
-        _note(device, user, old, None)
+    Collector.objects.filter(device=device).delete()
+    devices_mark([device.pk])
 
 
 def _numbered(names: Sequence[str], before: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -79,22 +75,6 @@ def _numbered(names: Sequence[str], before: Sequence[dict[str, Any]]) -> list[di
     numbers = {one["address"]: one["observer"] for one in before if one["address"] in names}
     free = (number for number in count(Sensor.OBSERVER + 1) if number not in set(numbers.values()))
     return [{"address": name, "observer": numbers.get(name) or next(free)} for name in names]
-
-
-def _note(device: Device, user: Actor, before: Collector | None, after: Collector | None) -> None:
-    devices_mark([device.pk])
-    audit_record(
-        actor=user,
-        action="mptcp.collector_set",
-        subject=device.name,
-        before=_audited(before) if before else None,
-        after=_audited(after) if after else {"exporters": []},
-    )
-
-
-def _audited(row: Collector) -> dict[str, Any]:
-    """Return what a person chose."""
-    return {"exporters": row.addresses, **{name: getattr(row, name) for name in AUDITED}}
 
 
 def _networks(exporters: Sequence[str]) -> list[Network]:

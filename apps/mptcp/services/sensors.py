@@ -5,7 +5,6 @@ from django.db import transaction
 from apps.mptcp.models import AssociationDomain, Sensor
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal.portal.inventory.models import Device, Interface
 from nfvportal.portal.inventory.services import Actor, entity_save
@@ -41,10 +40,7 @@ def sensor_add(*, device: Device, interface: str, sampling_ratio: float, actor: 
     """
     if not device.token_hash and not device.interfaces.filter(name=interface).exists():
         entity_save(entity=Interface(device=device, name=interface), actor=actor)
-    row = sensor_set(device=device, interface=interface, sampling_ratio=sampling_ratio)
-    after = {"interface": interface, "sampling_ratio": sampling_ratio}
-    audit_record(actor=actor, action="mptcp.sensor_set", subject=device.name, before=None, after=after)
-    return row
+    return sensor_set(device=device, interface=interface, sampling_ratio=sampling_ratio)
 
 
 @recorded(lambda device, **_: Sensor.objects.filter(device=device))
@@ -54,8 +50,6 @@ def sensor_change(*, device: Device, interface: str | None, sampling_ratio: floa
         sensor_stop(device=device)
     else:
         sensor_set(device=device, interface=interface, sampling_ratio=sampling_ratio)
-    after = {"interface": interface, "sampling_ratio": sampling_ratio}
-    audit_record(actor=actor, action="mptcp.sensor_set", subject=device.name, before=None, after=after)
 
 
 def sensor_stop(*, device: Device) -> None:

@@ -15,7 +15,7 @@ class Rules(Section):
 
     serializer = AutomationRuleSerializer
     services = Services(rule_save, rule_delete)
-    audit = "automation.rule"
+    audit = "automation.rule_{}"
     takes_plain_secrets = True
     unordered = ("group_by",)
     reads, writes = Role.VIEWER, Role.OPERATOR

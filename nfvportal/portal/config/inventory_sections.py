@@ -56,7 +56,7 @@ class Sites(InventorySection):
     """Sites: the locations of devices."""
 
     serializer = SiteSerializer
-    audit = "inventory.site"
+    audit = "inventory.site_{}"
     site_paths = ("pk",)
     bulk_path = "pk"
     individual = ("title", "latitude", "longitude")
@@ -73,7 +73,7 @@ class Devices(InventorySection):
     """Devices and their agent roles."""
 
     serializer = DeviceSerializer
-    audit = "inventory.device"
+    audit = "inventory.device_{}"
     site_paths = ("site",)
     steps = (
         Step("Device", ["name", "site", "kind", "note"]),
@@ -103,7 +103,7 @@ class Interfaces(InventorySection):
     """Network interfaces, identified by device and name."""
 
     serializer = InterfaceSerializer
-    audit = "inventory.interface"
+    audit = "inventory.interface_{}"
     key = ("device", "name")
     key_lookup = "device__name"
     site_paths = ("device__site",)
@@ -129,7 +129,7 @@ class Links(InventorySection):
     """Links between two interfaces, each written as device:interface."""
 
     serializer = LinkSerializer
-    audit = "inventory.link"
+    audit = "inventory.link_{}"
     site_paths = ("a__device__site", "b__device__site")
     fixed = ("name",)
     labels = {"a": "First interface", "b": "Second interface", "cost_per_gb": "Cost per GB"}

@@ -27,7 +27,7 @@ class Recipients(Section):
     """Recipients of alarm notifications."""
 
     serializer = RecipientSerializer
-    audit = "notices.recipient"
+    audit = "notices.recipient_{}"
     secrets = ("address", "secret")
     unordered = ("sites",)
     manual = "notifications.md"
@@ -80,7 +80,7 @@ class MaintenanceWindows(Section):
     """Maintenance windows, identified by reason, start, and site or tag."""
 
     serializer = SilenceSerializer
-    audit = "notices.silence"
+    audit = "notices.silence_{}"
     key = ("reason", "site", "starts_at", "tag")
     reads, writes = Role.VIEWER, Role.OPERATOR
     site_paths = ("site",)
@@ -148,7 +148,7 @@ class LogServers(Section):
 
     serializer = LogServerSerializer
     services = Services(log_server_save, log_server_delete)
-    audit = "notices.log_server"
+    audit = "notices.log_server_{}"
     manual = "logs.md"
     loses = "undelivered records"
 

@@ -165,7 +165,7 @@ class Recorder:
         values = after.audited
         if values and set(after.masks).difference(before.masks):
             values = values | {"has_new_secret": True}
-        action = f"{change.section.audit}_{change.action}"
+        action = change.section.audit.format(change.action)
         return audit_entry(self.actor, action, after.subject or before.subject, before.audited, values)
 
     def _sections_of(self, model: type[Model]) -> list[str]:

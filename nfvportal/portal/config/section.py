@@ -84,7 +84,7 @@ class Section:
     Attributes:
         serializer: the REST serializer. Its writable fields are the fields of the section.
         services: those that ``save`` and ``delete`` call. A new object arrives as an empty row.
-        audit: how its audit actions begin: ``wan.pair`` gives ``wan.pair_create``, ``_update`` and ``_delete``.
+        audit: the action of its audit entries, such as ``wan.pair_{}``, where ``create``, ``update`` or ``delete`` goes.
             Without it, the services write their own entries.
         key: the fields that identify an object.
         key_lookup: the ORM lookup of the first key field, if it is not the field's name.

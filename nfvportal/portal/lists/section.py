@@ -22,7 +22,7 @@ class BlockLists(Section):
 
     serializer = BlockListSerializer
     services = Services(list_save, list_delete)
-    audit = "lists.list"
+    audit = "lists.list_{}"
     unrecorded = ("url",)
     unordered = ("countries",)
     manual = "lists.md"
@@ -61,7 +61,7 @@ class RuleGroups(Section):
 
     serializer = RuleGroupSerializer
     services = Services(group_save, group_delete)
-    audit = "lists.group"
+    audit = "lists.group_{}"
     reads = Role.VIEWER
     manual = "wan/rules.md#groups"
     address_fields = ("entries",)

@@ -66,7 +66,11 @@ def test_collector_is_switched_on_changed_and_off(operator: Client) -> None:
     (row,) = put(operator, {"exporters": []}).json()
     assert (row["exporters"], spec_now()) == ([], None)
     audited: list[Any] = list(AuditEntry.objects.filter(action="mptcp.collector_set").order_by("pk"))
-    assert [entry.after["exporters"] for entry in audited] == [EXPORTERS, ["10.0.0.1", EXPORTERS[0]], []]
+    assert [entry.after and entry.after["exporters"] for entry in audited] == [
+        EXPORTERS,
+        ["10.0.0.1", EXPORTERS[0]],
+        None,
+    ]
     assert audited[1].before["exporters"] == EXPORTERS
 
 

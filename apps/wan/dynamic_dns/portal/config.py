@@ -12,7 +12,7 @@ class Names(GatewaySection):
 
     serializer = DynamicDnsSerializer
     services = Services(dynamic_dns_save, dynamic_dns_delete)
-    audit = "wan.dynamic_dns"
+    audit = "wan.dynamic_dns_{}"
     key = ("gateway",)
     secrets = bound_secrets = ("password",)
     bound_to = ("server",)

@@ -23,7 +23,7 @@ class Settings(GatewaySection):
 
     serializer = WanSettingsSerializer
     services = Services(wan_settings_save, wan_settings_delete)
-    audit = "wan.wan_settings"
+    audit = "wan.wan_settings_{}"
     key = ("gateway",)
     is_implied = True
     manual = "wan/internet.md"

@@ -22,7 +22,7 @@ class IpsecPeers(GatewaySection):
 
     serializer = IpsecPeerSerializer
     services = Services(peer_save, peer_delete)
-    audit = "wan.ipsec_peer"
+    audit = "wan.ipsec_peer_{}"
     key = ("gateway", "name")
     fixed = ("gateway", "name")
     secrets = SECRETS

@@ -49,7 +49,7 @@ class Networks(_LanSection):
     """LAN networks, with their zone and DHCP settings."""
 
     serializer = lan.LanNetworkSerializer
-    audit = "wan.network"
+    audit = "wan.network_{}"
     tab = "lan/"
     bulk_path = "gateway__site"
     individual = ("address", "address6", "dhcp_range")
@@ -115,7 +115,7 @@ class DhcpReservations(_LanSection):
     """Hosts that always get the same address."""
 
     serializer = lan.DhcpReservationSerializer
-    audit = "wan.dhcp_reservation"
+    audit = "wan.dhcp_reservation_{}"
     key = ("gateway", "mac")
     address_fields, has_local_addresses = ("address",), True
     tab = "lan/#dhcp-reservations"
@@ -130,7 +130,7 @@ class PortForwards(_LanSection):
     """Ports of hosts that are published on a public address."""
 
     serializer = lan.PortForwardSerializer
-    audit = "wan.port_forward"
+    audit = "wan.port_forward_{}"
     tab = "security/"
     bulk_path = "gateway__site"
     individual = ("target", "only_on")
@@ -142,7 +142,7 @@ class PublicAddresses(_LanSection):
     """Further public addresses of uplinks, and 1:1 NAT."""
 
     serializer = lan.PublicAddressSerializer
-    audit = "wan.public_address"
+    audit = "wan.public_address_{}"
     key = ("gateway", "address")
     manual = "wan/addresses.md#further-public-addresses"
     tab = "wan/#further-public-addresses"
@@ -164,7 +164,7 @@ class ZonePolicies(_LanSection):
     """Ordered zone rules, for any number of sites."""
 
     serializer = lan.ZonePolicySerializer
-    audit = "wan.zone_policy"
+    audit = "wan.zone_policy_{}"
     key = ("name",)
     key_lookup = ""
     site_paths = ("users__gateway__site",)
@@ -208,7 +208,7 @@ class Settings(_LanSection):
     """Zone policy, DNS and usage records of gateways."""
 
     serializer = lan.LanSettingsSerializer
-    audit = "wan.lan_settings"
+    audit = "wan.lan_settings_{}"
     key = ("gateway",)
     tab = "lan/#dns"
     bulk_path = "gateway__site"

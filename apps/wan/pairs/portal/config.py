@@ -42,7 +42,7 @@ class SitePairs(BatchSection):
     """Site pairs with their links, virtual subnets and options."""
 
     serializer = SitePairSerializer
-    audit = "wan.pair"
+    audit = "wan.pair_{}"
     unordered = ("links",)
     covers = ("wan.WanLink", "wan.VirtualSubnet")
     reads = Role.VIEWER
@@ -153,7 +153,7 @@ class StandbyGateways(GatewaySection):
     """Standby gateways and the addresses that they share with their primary."""
 
     serializer = StandbyConfigSerializer
-    audit = "wan.standby"
+    audit = "wan.standby_{}"
     key = ("gateway",)
     title = "standby gateway"
     manual = "wan/options.md#standby-gateway"

@@ -27,7 +27,7 @@ class Access(GatewaySection):
 
     serializer = RemoteAccessSerializer
     services = Services(access_save, access_delete)
-    audit = "wan.remote_access"
+    audit = "wan.remote_access_{}"
     key = ("gateway",)
     manual = MANUAL
     tab = "security/#remote-access"
@@ -70,7 +70,7 @@ class Groups(Section):
 
     serializer = PeopleGroupSerializer
     services = Services(group_save, group_delete)
-    audit = "wan.people_group"
+    audit = "wan.people_group_{}"
     unordered = ("members",)
     fixed = ("name",)
     manual = MANUAL

@@ -38,7 +38,7 @@ class RoutingSettings(_RoutingSection):
 
     serializer = GatewayRoutingSerializer
     services = Services(routing_save, routing_delete)
-    audit = "wan.routing"
+    audit = "wan.routing_{}"
     key = ("gateway",)
     title = "headquarters setting"
     port_fields = ("public_addresses",)
@@ -59,7 +59,7 @@ class BgpNeighbours(_RoutingSection):
 
     serializer = BgpNeighbourSerializer
     services = Services(neighbour_save, routing_delete)
-    audit = "wan.bgp_neighbour"
+    audit = "wan.bgp_neighbour_{}"
     key = ("gateway", "address")
     secrets = bound_secrets = ("password",)
     bound_to = ("address",)
@@ -76,7 +76,7 @@ class StaticRoutes(GatewaySection):
 
     serializer = StaticRouteSerializer
     services = Services(route_save, route_delete)
-    audit = "wan.static_route"
+    audit = "wan.static_route_{}"
     key = ("gateway", "prefix")
     manual = "wan/addresses.md#static-routes"
     tab = "lan/#static-routes"

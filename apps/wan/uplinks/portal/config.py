@@ -19,7 +19,7 @@ class Uplinks(GatewaySection):
 
     serializer = GatewayUplinkSerializer
     services = Services(uplink_save, uplink_delete)
-    audit = "wan.uplink"
+    audit = "wan.uplink_{}"
     key = ("gateway", "interface")
     is_implied = True
     manual = "wan/guide.md#add-or-remove-an-uplink"

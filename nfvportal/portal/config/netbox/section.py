@@ -19,7 +19,7 @@ class Sources(Section):
 
     serializer = NetBoxSourceSerializer
     services = Services(source_save, source_delete)
-    audit = "netbox.source"
+    audit = "netbox.source_{}"
     secrets = bound_secrets = ("token",)
     unordered = ("tags", "sites", "tenants", "statuses")
     bound_to = ("url",)
