@@ -96,7 +96,7 @@ def _secrets_changed(value: Any, change: Callable[[Any], Any]) -> Any:
     if isinstance(value, dict):
         return {
             name: change(each)
-            if SECRET.search(str(name)) and each and each is not True
+            if each and each is not True and SECRET.search(str(name))
             else _secrets_changed(each, change)
             for name, each in value.items()
         }

@@ -17,6 +17,7 @@ from nfvportal.portal.config.references import HIDDEN
 from nfvportal.portal.config.section import Data, FieldPath, Section
 
 _MASK: Final = re.compile(r"\(secret [0-9a-f]{6}\)")
+_ENCODER: Final = DjangoJSONEncoder(ensure_ascii=False)
 
 
 def snapshot(section: Section, row: Any, secrets: dict[str, Any] | None = None) -> Data:
@@ -31,7 +32,10 @@ def snapshot(section: Section, row: Any, secrets: dict[str, Any] | None = None) 
             return mask
         return _mapped(value, path, walk)
 
-    return dict(walk(json.loads(json.dumps(stored_data(section, row), cls=DjangoJSONEncoder)), ()))
+    text = _ENCODER.encode(stored_data(section, row))
+    # Few objects have a secret, and the walk takes longer than all else.
+    may_have_secrets = section.has_secrets or section.unrecorded or SECRET.search(text)
+    return dict(walk(json.loads(text), ()) if may_have_secrets else json.loads(text))
 
 
 def is_mask(value: object) -> bool:

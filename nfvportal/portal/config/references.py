@@ -138,7 +138,7 @@ def _parsed(field: str, reference: Any) -> tuple[str, str]:
 
 def _replaced(section: Section, data: Data, stored: Data | None, replace: Replace) -> Data:
     """Return an object with each secret that is set replaced. List items meet their stored counterparts by name."""
-    if not section.secrets and type(section).is_secret is Section.is_secret:
+    if not section.has_secrets:
         return data
 
     def walk(value: Any, old: Any, path: FieldPath, steps: Key) -> Any:

@@ -47,13 +47,7 @@ class Renumbering:
 def orphan_warnings(changes: Sequence[Renumbering]) -> Iterator[str]:
     """Yield a sentence for each object that still has former addresses."""
     for section, _, stored in _objects(changes):
-        found = dict.fromkeys(
-            text
-            for name in section.address_fields
-            for text in _LITERAL.findall(str(stored.get(name)).replace("\\n", " "))
-            if _change_of(text, changes)
-        )
-        if found:
+        if found := _orphans([stored.get(name) for name in section.address_fields], changes):
             name = f"{capfirst(section.noun)} {key_name(key_of(section, stored))}"
             yield f"{name} refers to {', '.join(found)}, which no longer matches the same hosts."
 
@@ -72,7 +66,16 @@ def _objects(changes: Sequence[Renumbering]) -> Iterator[tuple[Section, Any, Dat
             rows = section.rows()
             if section.has_local_addresses:
                 rows = rows.filter(**{f"{section.site_paths[0]}__in": {each.site_id for each in changes}})
+            elif {field.name for field in rows.model._meta.fields}.issuperset(section.address_fields):
+                # Of thousands of objects, few name these addresses. Their columns are much cheaper to read.
+                columns = rows.order_by().values_list("pk", *section.address_fields)
+                rows = rows.filter(pk__in=[pk for pk, *values in columns if _orphans(values, changes)])
             yield from ((section, row, snapshot(section, row)) for row in rows)
+
+
+def _orphans(value: Any, changes: Sequence[Renumbering]) -> list[str]:
+    literals = _LITERAL.findall(str(value).replace("\\n", " "))
+    return [text for text in dict.fromkeys(literals) if _change_of(text, changes)]
 
 
 def _change_of(text: str, changes: Sequence[Renumbering]) -> Renumbering | None:

@@ -134,7 +134,8 @@ class Saver:
     def _create(self, writes: Sequence[_Write]) -> list[_Result]:
         section, results = self.section, list[_Result]()
         created = section.write([(None, write.data) for write in writes], is_from_file=True)
-        rows = {row.pk: row for row in section.rows().filter(pk__in=[row.pk for row in created])}
+        stored = section.rows().filter(pk__in=[row.pk for row in created])
+        rows = {row.pk: row for row in (created if isinstance(section, BatchSection) else stored)}
         for write, saved in zip(writes, created, strict=True):
             if saved.pk in rows:
                 after = without_secrets(section, stored_data(section, rows[saved.pk]))

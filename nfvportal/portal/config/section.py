@@ -84,7 +84,7 @@ class Section:
     Attributes:
         serializer: the REST serializer. Its writable fields are the fields of the section.
         services: those that ``save`` and ``delete`` call. A new object arrives as an empty row.
-        audit: the action of its audit entries, such as ``wan.pair_{}``, where ``create``, ``update`` or ``delete`` goes.
+        audit: the action of its audit entries, such as ``wan.pair_{}``, with a place for create, update or delete.
             Without it, the services write their own entries.
         key: the fields that identify an object.
         key_lookup: the ORM lookup of the first key field, if it is not the field's name.
@@ -266,6 +266,11 @@ class Section:
         """Whether the value at a path within an object, such as ``("nfs", 0, "params", "key")``, is a secret."""
         return len(path) == 1 and path[0] in self.secrets
 
+    @property
+    def has_secrets(self) -> bool:
+        """Whether ``is_secret`` can be true."""
+        return bool(self.secrets) or type(self).is_secret is not Section.is_secret
+
     def may_keep_secret(self, path: FieldPath, data: Data, stored: Data) -> bool:
         """Whether a stored secret may stay although the object changes to ``data``; not if it would go elsewhere."""
         return True
@@ -405,7 +410,10 @@ class BatchSection(Section):
     """A section whose service saves many objects at once. A subclass implements ``save_all`` instead of ``save``."""
 
     def save_all(self, changes: Sequence[tuple[Any | None, Data]]) -> Sequence[Model]:
-        """Do what ``save`` does for pairs of its arguments. An error need not tell which is at fault."""
+        """Do what ``save`` does for pairs of its arguments. An error need not tell which is at fault.
+
+        The rows that it returns are ready for ``represent``.
+        """
         raise NotImplementedError
 
     def save(self, row: Any | None, fields: Data) -> Model:

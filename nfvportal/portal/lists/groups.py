@@ -29,6 +29,8 @@ MAX_COMMENT: Final = 200
 
 def groups_named(references: Collection[str]) -> dict[str, tuple[str, ...]]:
     """Return the members of those of some groups that exist."""
+    if not references:
+        return {}
     rows = RuleGroup.objects.filter(name__in=[each.partition(":")[2] for each in references])
     return {row.reference: row.members for row in rows if row.reference in references}
 

@@ -276,7 +276,7 @@ def _announce_states(pair_ids: Collection[int], *, has_new_parts: bool = False) 
             names = list(locked.values_list("name", flat=True))
             topics = followed([LIST_TOPIC, *map(topic_of, names)])
             read = [name for name in names if LIST_TOPIC in topics or topic_of(name) in topics]
-            for pair in pair_list().filter(name__in=read):
+            for pair in pair_list().filter(name__in=read) if read else ():
                 state: WanChange = {"pair": pair_data(pair)}
                 if LIST_TOPIC in topics:
                     publish(LIST_TOPIC, "pair_changed", state)

@@ -25,7 +25,7 @@ _LIKELY: Final = "addresses:|ports:"
 def policy_groups_check(rules: Collection[ZoneRule]) -> Groups:
     """Return the groups of some rules. Raise ``InvalidInputError`` unless they exist, and fit a gateway together."""
     references = {each for rule in rules for each in rule.references}
-    groups = groups_required("rules", references) if references else {}
+    groups = groups_required("rules", references)
     if sum(map(len, groups.values())) > MAX_GROUP_MEMBERS:
         raise InvalidInputError(
             "rules", f"its groups can have at most {MAX_GROUP_MEMBERS:,} members together"
