@@ -1,7 +1,7 @@
 """Writes of the audit log."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
 from django.core.serializers.json import DjangoJSONEncoder
@@ -12,6 +12,7 @@ from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.base.bulk_sql import rows_insert
 
 _Actor = AbstractBaseUser | AnonymousUser | str | None
+_JSON: Final = (str, int, float, list, dict, type(None))
 
 
 def actions_audit(action: str, subjects: Iterable[str], actor: _Actor) -> None:
@@ -63,11 +64,8 @@ def audit_entry(
 def _plain(fields: Mapping[str, Any] | None) -> Any:
     if fields is None:
         return None
-    encoder = DjangoJSONEncoder()
     plain = {
-        name: value
-        if isinstance(value, str | int | float | bool | list | dict | None)
-        else encoder.default(value)
+        name: value if isinstance(value, _JSON) else DjangoJSONEncoder().default(value)
         for name, value in fields.items()
     }
     return without_secrets(plain)

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from django.db import IntegrityError, connection, transaction
-from django.db.models import Model, Q
+from django.db.models import Model, Prefetch, Q, QuerySet
 
 from apps.wan.direct.portal.services import shortcuts_end
 from apps.wan.firewall.portal.services import (
@@ -69,7 +69,7 @@ def pair_save(
 
 @recorded(lambda changes, **_: [change.pair for change in changes])
 def pairs_save(*, changes: Sequence[PairChange], actor: Actor) -> list[SitePair]:
-    """Create or change site pairs, and return their rows of ``described_pairs``.
+    """Create or change site pairs, and return their stored rows with links, subnets and newest map.
 
     Raises:
         InvalidInputError: names the field, e.g. ``links[1]`` or ``virtual_subnets[0].prefix``. ``batch_write`` finds
@@ -127,10 +127,18 @@ def _alternatives(pairs: Sequence[SitePair]) -> list[list[SitePair]]:
     return [[each for each in ranked[pair.gateway_a_id] if each != pair] for pair in pairs]
 
 
+def _written_pairs() -> QuerySet[SitePair]:
+    """Return ``described_pairs`` without the sites, standbys and tunnel ends, which only specs and pages read."""
+    links = Prefetch("links", WanLink.objects.select_related("link__a", "link__b"))
+    subnets = Prefetch("subnets", VirtualSubnet.objects.select_related("home__link"))
+    rows = described_pairs().select_related(None).prefetch_related(None)
+    return rows.select_related("settings", "gateway_a", "gateway_b").prefetch_related(links, subnets)
+
+
 def _round_save(changes: Sequence[PairChange], others: Sequence[Sequence[SitePair]]) -> list[SitePair]:
     """Save pairs that share only headquarters. ``others`` has the alternatives of each."""
     pairs = [change.pair for change in changes]
-    stored = described_pairs().in_bulk([pair.pk for pair in pairs if pair.pk])
+    stored = _written_pairs().in_bulk([pair.pk for pair in pairs if pair.pk])
     standby_ids = standbys_among(gateways_of(pairs))
     drafts = []
     for change, alternatives in zip(changes, others, strict=True):
@@ -141,7 +149,7 @@ def _round_save(changes: Sequence[PairChange], others: Sequence[Sequence[SitePai
         _check(drafts)
         _rows_save(drafts)
         _subnets_save(drafts, _links_save(drafts))
-    found = described_pairs().in_bulk([pair.pk for pair in pairs])
+    found = _written_pairs().in_bulk([pair.pk for pair in pairs])
     saved = [found[pair.pk] for pair in pairs]
     _publish(saved, stored)
     return saved

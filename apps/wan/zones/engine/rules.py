@@ -53,6 +53,7 @@ _WEBSITE_HINT: Final = (
     "For one host, write host:NAME. To block a website, use Block websites on the site's Security tab."
 )
 _EXAMPLE: Final = "allow site:hq to network:cameras tcp:554"
+_parse_services: Final = lru_cache(maxsize=MAX_RULES)(parse_services)  # many rules have the same ones
 
 
 class Endpoint(NamedTuple):
@@ -140,7 +141,7 @@ def parse_rule(field: str, value: object) -> ZoneRule:
     if source.kind == destination.kind == "list":
         raise InvalidInputError(field, "only one end can be a list: both would be on the Internet")
     plain, groups = split_port_groups(found[4])
-    services = (*parse_services(field, plain, MAX_SERVICES), *(Service(*each.split(":")) for each in groups))
+    services = (*_parse_services(field, plain, MAX_SERVICES), *(Service(*each.split(":")) for each in groups))
     if len(services) > MAX_SERVICES:
         raise InvalidInputError(field, f"must have at most {MAX_SERVICES} services")
     schedule = () if found[5] is None else parse_schedule(field, found[5])
