@@ -24,7 +24,6 @@ from apps.chains.models import (
     Deployment,
     NfType,
     RuleSet,
-    SignatureOverride,
 )
 from apps.chains.seeds import builtin_types
 from apps.chains.selectors.appliances import deployments_using
@@ -169,10 +168,6 @@ class AttachmentPoints(Section):
         ),
     )
 
-    def rows(self) -> QuerySet[AttachmentPoint]:
-        """Return all attachment points."""
-        return AttachmentPoint.objects.select_related("device")
-
     def is_exported(self, row: AttachmentPoint) -> bool:
         """Leave out the settings of a device that is no classifier any more."""
         return CLASSIFIER_ROLE in row.device.roles
@@ -226,10 +221,6 @@ class Appliances(Section):
         Step("Health probe", ["probe", "probe_source", "probe_destination", "probe_port", "probe_gateway"]),
     )
 
-    def rows(self) -> QuerySet[Appliance]:
-        """Return all instances."""
-        return Appliance.objects.select_related("device")
-
     def save(self, row: Appliance | None, fields: Data) -> Appliance:
         """Create or change an instance."""
         saved = appliance_save(row=row or Appliance(), fields=fields, actor=self.actor)
@@ -260,10 +251,6 @@ class RuleSets(Section):
     manual = "chains/suricata.md"
     loses = "versions and uploaded rules"
 
-    def rows(self) -> QuerySet[RuleSet]:
-        """Return all rule sets."""
-        return RuleSet.objects.all()
-
     def page_of(self, row: Any) -> str:
         """Return the page of rule sets."""
         return "/chains/suricata/rule-sets/"
@@ -282,10 +269,6 @@ class SignatureOverrides(Section):
     key = ("chain", "sid")
     reads, writes = Role.VIEWER, Role.OPERATOR
     manual = "chains/suricata.md"
-
-    def rows(self) -> QuerySet[SignatureOverride]:
-        """Return all overrides."""
-        return SignatureOverride.objects.all()
 
     def page_of(self, row: Any) -> str:
         """Return the page of rule sets."""

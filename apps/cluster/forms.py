@@ -36,9 +36,23 @@ def _pem_box() -> forms.Textarea:
     return forms.Textarea({"rows": 3, "spellcheck": "false"})
 
 
-class ClusterForm(forms.ModelForm[Cluster]):
-    """A cluster with its secrets."""
+class ClusterAddForm(forms.ModelForm[Cluster], GuidedForm):
+    """A cluster and the hosts of its members."""
 
+    heading = "Add a cluster"
+    intro = "Monitor an existing etcd, OVSDB, OpenDaylight or ONOS cluster."
+    manual = "cluster/guide.md#add-the-cluster"
+    steps = (
+        *CLUSTER_STEPS,
+        Step(
+            "Agents",
+            ["site", "hosts"],
+            "Optional. Agents on the members' hosts probe the paths between members and can relay traffic.",
+        ),
+    )
+
+    site = site_field(required=False)
+    hosts = forms.CharField(label="Member hosts", required=False, max_length=2000, help_text=HOSTS_HELP)
     client_key = forms.CharField(
         required=False, max_length=100_000, widget=_pem_box(), help_text="PEM, without a passphrase."
     )
@@ -67,32 +81,10 @@ class ClusterForm(forms.ModelForm[Cluster]):
             # Only deployed members of this kind have a status port.
             kind.choices = [choice for choice in ClusterKind.choices if choice[0] != ClusterKind.RAFT]
 
-    def secrets(self) -> dict[str, str]:
-        """Return the secrets that were typed."""
-        return {name: self.cleaned_data.get(name, "") for name in SECRETS}
-
-
-class ClusterAddForm(ClusterForm, GuidedForm):
-    """A cluster and the hosts of its members."""
-
-    heading = "Add a cluster"
-    intro = "Monitor an existing etcd, OVSDB, OpenDaylight or ONOS cluster."
-    manual = "cluster/guide.md#add-the-cluster"
-    steps = (
-        *CLUSTER_STEPS,
-        Step(
-            "Agents",
-            ["site", "hosts"],
-            "Optional. Agents on the members' hosts probe the paths between members and can relay traffic.",
-        ),
-    )
-
-    site = site_field(required=False)
-    hosts = forms.CharField(label="Member hosts", required=False, max_length=2000, help_text=HOSTS_HELP)
-
     def add(self, actor: Actor) -> Added:
         """Add the cluster and the devices."""
-        cluster = cluster_save(cluster=self.instance, secrets=self.secrets(), actor=actor)
+        secrets = {name: self.cleaned_data[name] for name in SECRETS}
+        cluster = cluster_save(cluster=self.instance, secrets=secrets, actor=actor)
         devices = _devices_add(self.cleaned_data, actor)
         notes = [
             f"Before enrolling, allow UDP ports {probe_port(cluster)} (probes) and {RELAY_PORT} (relays) between the "

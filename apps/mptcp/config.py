@@ -18,7 +18,6 @@ from nfvportal.portal.accounts.sealing import can_unseal, unseal
 from nfvportal.portal.config.section import Data, Section
 from nfvportal.portal.inventory.models import Device
 from nfvportal.portal.inventory.validators import validate_name
-from nfvportal.portal.notices.addresses import origin_of
 
 SECRET_MIN_LENGTH = 16
 
@@ -48,6 +47,7 @@ class Sensors(Section):
 
     serializer = SensorConfigSerializer
     audit = "mptcp.sensor_set"
+    audit_subject = "{row.device}"
     key = ("device",)
     key_lookup = "device__name"
     reads, writes = Role.VIEWER, Role.OPERATOR
@@ -81,16 +81,13 @@ class Sensors(Section):
         """Return the list of sensors."""
         return "/mptcp/sensors/"
 
-    def audit_subject(self, row: Sensor) -> str:
-        """Return its device."""
-        return row.device.name
-
 
 class Collectors(Section):
     """sFlow and IPFIX collectors."""
 
     serializer = CollectorConfigSerializer
     audit = "mptcp.collector_set"
+    audit_subject = "{row.device}"
     key = ("device",)
     key_lookup = "device__name"
     reads, writes = Role.VIEWER, Role.OPERATOR
@@ -126,16 +123,13 @@ class Collectors(Section):
         """Return the list of collectors."""
         return "/mptcp/collectors/"
 
-    def audit_subject(self, row: Collector) -> str:
-        """Return its device."""
-        return row.device.name
-
 
 class Subscriptions(Section):
     """Webhooks that receive the changes of MPTCP connections."""
 
     serializer = SubscriptionConfigSerializer
     audit = "mptcp.subscription_{}"
+    audit_subject = "{row.origin}"
     secrets = ("secret",)
     unordered = ("kinds",)
     excluded = ("after",)
@@ -166,10 +160,6 @@ class Subscriptions(Section):
     def delete(self, row: Subscription) -> None:
         """Delete the subscription."""
         subscription_delete(row=row, user=self.actor)
-
-    def audit_subject(self, row: Subscription) -> str:
-        """Return the part of the URL that is no secret."""
-        return origin_of(row.url)
 
 
 def _check_role(device: Device, role: str) -> None:

@@ -13,6 +13,7 @@ from django.db.models.functions import Now
 
 from apps.mptcp.engine.answers.values import ChangeKind, EvidenceKind, SubflowState
 from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.notices.addresses import origin_of
 
 ADDRESS_LENGTH = 45
 SUBFLOW_STATES = [state.value for state in SubflowState]
@@ -353,3 +354,8 @@ class Subscription(models.Model):
 
     def __str__(self) -> str:
         return self.url
+
+    @property
+    def origin(self) -> str:
+        """The part of its URL that is no secret."""
+        return origin_of(self.url)

@@ -5,8 +5,6 @@ from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any
 
-from django.db.models import QuerySet
-
 from apps.slices.api.serializers import SliceSerializer
 from apps.slices.formats.request import request_warnings
 from apps.slices.models import Slice
@@ -27,10 +25,6 @@ class Slices(Section):
     address_fields = ("matches",)
     editor = "/slices/add/"
     loses = "monthly report"
-
-    def rows(self) -> QuerySet[Slice]:
-        """Return all slices."""
-        return Slice.objects.select_related("source", "destination")
 
     @contextmanager
     def batch(self, count: int) -> Iterator[None]:

@@ -24,8 +24,7 @@ from nfvportal.portal.inventory.models import Device, Interface, LinkKind
 from nfvportal.portal.inventory.services import (
     Actor,
     entity_save,
-    fields_clean,
-    validation_reported,
+    row_save,
     with_fields,
 )
 from nfvportal.portal.inventory.site_networks import routed_networks
@@ -92,10 +91,8 @@ def attachment_save(point: AttachmentPoint, fields: Mapping[str, Any], actor: Ac
     _check(point)
     _check_networks(point)
     _check_appliances(point)
-    with validation_reported(point):
-        fields_clean(point)
-        point.save(update_fields=EDITABLE if point.pk else None)
-        devices_mark([point.device_id])
+    row_save(point, EDITABLE)
+    devices_mark([point.device_id])
     return point
 
 

@@ -20,7 +20,7 @@ from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.interfaces.contract import StateConflictError
 from nfvportal.portal.inventory.desired_states import roles_mark
-from nfvportal.portal.inventory.services import fields_clean, validation_reported, with_fields
+from nfvportal.portal.inventory.services import row_save, with_fields
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.services import job_start
 from nfvportal.portal.notices.webhooks import webhook_check
@@ -55,7 +55,7 @@ def rule_set_save(row: RuleSet, fields: Mapping[str, Any], actor: Actor) -> Rule
             webhook_check(fields["url"])
         fields = {**fields, "fetched_at": None, "error": "", "validators": {}}
         alarms_clear_where(about=key_of(row))
-    _save(row, fields)
+    row_save(with_fields(row, fields), fields)
     return row
 
 
@@ -122,7 +122,7 @@ def override_save(row: SignatureOverride, fields: Mapping[str, Any], actor: Acto
         raise InvalidInputError("chain", "must be the name of a chain, or * for all chains")
     if other := SignatureOverride.objects.filter(sid=sid, chain=chain).exclude(pk=row.pk).first():
         raise InvalidInputError("sid", f"{other} already has an override")
-    _save(row, fields)
+    row_save(with_fields(row, fields), fields)
     roles_mark(SERVER_ROLE)
     return row
 
@@ -132,9 +132,3 @@ def override_delete(row: SignatureOverride, actor: Actor) -> None:
     """Give a signature its rule's action again."""
     row.delete()
     roles_mark(SERVER_ROLE)
-
-
-def _save(row: RuleSet | SignatureOverride, fields: Mapping[str, Any]) -> None:
-    with validation_reported(row):
-        fields_clean(with_fields(row, fields))
-        row.save(update_fields=list(fields) if row.pk else None)

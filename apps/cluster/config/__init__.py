@@ -28,7 +28,7 @@ from apps.cluster.specs import PORT_COUNT, PORT_FIRST, probe_port
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.accounts.sealing import can_unseal
-from nfvportal.portal.config.section import Data, Section
+from nfvportal.portal.config.section import Actor, Data, Section
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
 
@@ -60,6 +60,17 @@ class ProtectionConfigSerializer(ProtectSerializer):
     """The goals of a cluster's route protection."""
 
     cluster = serializers.SlugRelatedField(slug_field="name", queryset=Cluster.objects.all())
+
+
+def monitoring_save(cluster: Cluster, fields: Data, actor: Actor) -> None:
+    """Save the probe port and the automatic repairs of a monitored or deployed cluster, if they are given."""
+    if fields.get("probe_port") is not None:
+        probe_port_set(cluster=cluster, port=fields["probe_port"], actor=actor)
+    if "prepares_relays" in fields:
+        relays_prepare(cluster=cluster, is_prepared=fields["prepares_relays"], actor=actor)
+    for kind in CARRIED_OUT if "automatic_repairs" in fields else ():
+        is_allowed = kind.action in fields["automatic_repairs"]
+        repair_allow(cluster=cluster, repair=kind.value, is_allowed=is_allowed, actor=actor)
 
 
 class Clusters(Section):
@@ -112,13 +123,7 @@ class Clusters(Section):
             if secrets.get(name) and not getattr(cluster, needed):
                 raise InvalidInputError(name, f"needs {needed}")
         cluster_save(cluster=cluster, secrets=secrets, actor=self.actor)
-        if "probe_port" in fields:
-            probe_port_set(cluster=cluster, port=fields["probe_port"], actor=self.actor)
-        if "prepares_relays" in fields:
-            relays_prepare(cluster=cluster, is_prepared=fields["prepares_relays"], actor=self.actor)
-        for kind in CARRIED_OUT if "automatic_repairs" in fields else ():
-            is_allowed = kind.action in fields["automatic_repairs"]
-            repair_allow(cluster=cluster, repair=kind.value, is_allowed=is_allowed, actor=self.actor)
+        monitoring_save(cluster, fields, self.actor)
         return self.rows().get(pk=cluster.pk)
 
     def delete(self, row: Cluster) -> None:

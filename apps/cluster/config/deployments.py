@@ -7,12 +7,12 @@ from django.db.models import QuerySet
 from rest_framework import serializers
 
 from apps.cluster.api.deployments import ClusterClientSerializer, ClusterDeploymentSerializer
+from apps.cluster.config import monitoring_save
 from apps.cluster.engine.repairs import CARRIED_OUT
 from apps.cluster.models import Cluster, Deployment, DeploymentClient
-from apps.cluster.services.clusters import probe_port_set, probe_ports_free
+from apps.cluster.services.clusters import probe_ports_free
 from apps.cluster.services.deployment_clients import client_issue, client_revoke, client_update
 from apps.cluster.services.deployments import ROLES, deployment_create, deployment_delete, deployment_update
-from apps.cluster.services.repairs import relays_prepare, repair_allow
 from apps.cluster.specs import probe_port
 from apps.cluster.specs.deployments import deployment_list
 from apps.cluster.specs.p4 import P4_ROLE
@@ -48,6 +48,7 @@ class Deployments(Section):
 
     serializer = DeploymentConfigSerializer
     audit = "cluster.deployment_{}"
+    audit_subject = "{row.name}"
     key_lookup = "cluster__name"
     unordered = ("offloads", "automatic_repairs")
     covers = ("cluster.DeploymentMember",)
@@ -75,24 +76,16 @@ class Deployments(Section):
                 )
         if (switch := fields.get("switch")) and P4_ROLE not in switch.roles:
             raise InvalidInputError("switch", f"{switch} needs the role {P4_ROLE}")
-        repairs, port = fields.pop("automatic_repairs", None), fields.pop("probe_port", None)
-        is_prepared = fields.pop("cluster", {}).get("prepares_relays")
+        monitoring = {name: fields.pop(name) for name in fields.keys() & {"automatic_repairs", "probe_port"}}
+        monitoring |= fields.pop("cluster", {})
         if row is None:
             row = deployment_create(**fields, actor=self.actor)
             # The default follows from the row's ID, which differs between a diff and the apply.
-            port = min(probe_ports_free(row.cluster), default=None) if port is None else port
+            monitoring.setdefault("probe_port", min(probe_ports_free(row.cluster), default=None))
         else:
             row = deployment_update(deployment=row, fields=fields, actor=self.actor)
-        if port is not None:
-            probe_port_set(cluster=row.cluster, port=port, actor=self.actor)
-        if is_prepared is not None:
-            relays_prepare(cluster=row.cluster, is_prepared=is_prepared, actor=self.actor)
-            row.cluster.prepares_relays = is_prepared
-        if repairs is not None:
-            for kind in CARRIED_OUT:
-                is_allowed = kind.action in repairs
-                repair_allow(cluster=row.cluster, repair=kind.value, is_allowed=is_allowed, actor=self.actor)
-        return row
+        monitoring_save(row.cluster, monitoring, self.actor)
+        return self.rows().get(pk=row.pk)
 
     def delete(self, row: Deployment) -> None:
         """Stop the cluster, unless it is protected."""
@@ -105,10 +98,6 @@ class Deployments(Section):
     def page_of(self, row: Deployment) -> str:
         """Return its page."""
         return f"/cluster/deployments/{row.pk}/"
-
-    def audit_subject(self, row: Deployment) -> str:
-        """Return the cluster's name."""
-        return row.name
 
 
 class Clients(Section):

@@ -7,7 +7,6 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
-from django.core.exceptions import ValidationError
 from django.db import transaction
 
 from apps.cluster.agent.drivers.adapters import ADAPTERS, Adapter, tls_of
@@ -23,6 +22,7 @@ from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.desired_states import devices_mark
+from nfvportal.portal.inventory.services import model_errors_raised
 from nfvportal.portal.web.live.publish import publish
 
 EDITABLE: Final = (
@@ -85,12 +85,10 @@ def cluster_check(*, cluster: Cluster, secrets: Mapping[str, str]) -> None:
     if password and stored and not secrets.get("password") and _has_new_destination(cluster, stored):
         raise InvalidInputError("password", "must be given again when an endpoint is added or the CA changes")
     cluster.secrets_sealed = seal(json.dumps({"client_key": key, "password": password}))
-    try:
+    with model_errors_raised():
         cluster.full_clean()
+    try:
         tls_of(cluster.kind, access_of(cluster))
-    except ValidationError as error:
-        field, messages = next(iter(error.message_dict.items()))
-        raise InvalidInputError("" if field == "__all__" else field, " ".join(messages)) from error
     except ValueError as error:
         field = "ca_certificate" if "CA" in str(error) else "client_certificate"
         raise InvalidInputError(field, str(error)) from error

@@ -20,7 +20,7 @@ from nfvportal.portal.inventory.api.serializers import (
 )
 from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
-from nfvportal.portal.inventory.models import Device, Interface, Link, Site
+from nfvportal.portal.inventory.models import Device, Interface, Link
 from nfvportal.portal.inventory.services import entities_save, entity_delete, with_fields
 from nfvportal.portal.inventory.tunnel_ports import TunnelPorts
 from nfvportal.portal.web.pages import widgets
@@ -64,10 +64,6 @@ class Sites(InventorySection):
     loses = "history and alarms"
     form = "nfvportal.portal.config.changes.core_forms:SiteForm"
 
-    def rows(self) -> QuerySet[Site]:
-        """Return all sites."""
-        return selectors.site_list().order_by()
-
 
 class Devices(InventorySection):
     """Devices and their agent roles."""
@@ -80,10 +76,6 @@ class Devices(InventorySection):
         Step("Roles", ["roles"], "An enrolled device takes a new role without enrolling again."),
     )
     loses = "enrolment and history"
-
-    def rows(self) -> QuerySet[Device]:
-        """Return all devices."""
-        return selectors.device_list().order_by()
 
     def save_all(self, changes: Sequence[tuple[Device | None, Data]]) -> Sequence[Model]:
         """Save devices, and warn of added roles that their kernels cannot run."""
@@ -111,10 +103,6 @@ class Interfaces(InventorySection):
     labels = {"mac": "MAC address"}
     learned = ("mac", "addresses")
     swappable = "name"
-
-    def rows(self) -> QuerySet[Interface]:
-        """Return all interfaces."""
-        return selectors.interface_list().order_by()
 
     def rows_named(self, keys: Collection[Key]) -> Iterable[Interface]:
         """Return the interfaces with these keys, and perhaps others of the same devices."""

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from django import forms
-from django.db.models import QuerySet
 
 from nfvportal.portal.accounts.access import Role, within_sites
 from nfvportal.portal.alarms.kinds import KINDS
@@ -17,7 +16,7 @@ from nfvportal.portal.notices.api.serializers import (
     SilenceSerializer,
 )
 from nfvportal.portal.notices.log_servers import log_server_delete, log_server_save
-from nfvportal.portal.notices.models import LogServer, Recipient, Silence
+from nfvportal.portal.notices.models import Recipient, Silence
 from nfvportal.portal.notices.services import address_set, entity_delete, recipient_save, silence_save
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
@@ -38,10 +37,6 @@ class Recipients(Section):
     )
     loses = "delivery log"
     form = "nfvportal.portal.config.changes.core_forms:RecipientForm"
-
-    def rows(self) -> QuerySet[Recipient]:
-        """Return all recipients."""
-        return Recipient.objects.prefetch_related("sites")
 
     def represent(self, row: Recipient) -> Data:
         """Add the write-only fields."""
@@ -80,6 +75,7 @@ class MaintenanceWindows(Section):
     """Maintenance windows, identified by reason, start, and site or tag."""
 
     serializer = SilenceSerializer
+    services = Services(silence_save, entity_delete)
     audit = "notices.silence_{}"
     key = ("reason", "site", "starts_at", "tag")
     reads, writes = Role.VIEWER, Role.OPERATOR
@@ -91,18 +87,6 @@ class MaintenanceWindows(Section):
         Step("Time", ["starts_at", "ends_at", "repeats", "time_zone"]),
         Step("Alarms", ["kinds"], "Select none for all."),
     )
-
-    def rows(self) -> QuerySet[Silence]:
-        """Return all maintenance windows."""
-        return Silence.objects.select_related("site")
-
-    def save(self, row: Silence | None, fields: Data) -> Silence:
-        """Create or update a maintenance window."""
-        return silence_save(silence=with_fields(row or Silence(), fields), actor=self.actor)
-
-    def delete(self, row: Silence) -> None:
-        """Delete a maintenance window."""
-        entity_delete(entity=row, actor=self.actor)
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Offer the kinds of alarms, and the tags."""
@@ -151,10 +135,6 @@ class LogServers(Section):
     audit = "notices.log_server_{}"
     manual = "logs.md"
     loses = "undelivered records"
-
-    def rows(self) -> QuerySet[LogServer]:
-        """Return both."""
-        return LogServer.objects.all()
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return a large input for the certificate."""

@@ -190,7 +190,7 @@ def _state_of(section: Section, row: Any) -> _State:
     secrets: Data = {}
     data = snapshot(section, row, secrets)
     audited = (masks_replaced(data) if secrets else data) | section.audit_values(row)
-    return _State(data, tuple(secrets), section.audit_subject(row), audited)
+    return _State(data, tuple(secrets), section.audit_subject.format(row=row), audited)
 
 
 def _rate_warnings(records: Iterable[ChangeRecord]) -> Iterator[str]:

@@ -58,8 +58,6 @@ class Saver:
         self.problems: list[Problem] = []
         self._resolver, self._outcome = resolver, outcome
         missing_reword(section.fields)
-        if isinstance(section, BatchSection):  # an entry with a stored key is an update
-            section.drop_unique_validators(section.key)
 
     def run(self, step: Callable[[], None]) -> None:
         """Try every pending entry once; call ``step`` after each part of the work."""

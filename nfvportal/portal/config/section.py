@@ -77,8 +77,8 @@ class Services(NamedTuple):
 class Section:
     """One list of objects in a configuration document.
 
-    A subclass sets ``serializer``, implements ``rows``, and either sets ``services`` or implements ``save`` and
-    ``delete``. All writes happen in one transaction that a diff rolls back, so services must defer side effects with
+    A subclass sets ``serializer``, and either sets ``services`` or implements ``save`` and ``delete``. All writes
+    happen in one transaction that a diff rolls back, so services must defer side effects with
     ``transaction.on_commit``.
 
     Attributes:
@@ -86,6 +86,7 @@ class Section:
         services: those that ``save`` and ``delete`` call. A new object arrives as an empty row.
         audit: the action of its audit entries, such as ``wan.pair_{}``, with a place for create, update or delete.
             Without it, the services write their own entries.
+        audit_subject: the name of an object in those entries, as a format for a ``row`` of ``rows``.
         key: the fields that identify an object.
         key_lookup: the ORM lookup of the first key field, if it is not the field's name.
         secrets: the fields that hold secrets; override ``is_secret`` for nested ones.
@@ -125,6 +126,7 @@ class Section:
     serializer: ClassVar[type[serializers.Serializer[Any]]]
     services: ClassVar[Services]
     audit: ClassVar[str] = ""
+    audit_subject: ClassVar[str] = "{row}"
     key: ClassVar[tuple[str, ...]] = ("name",)
     key_lookup: ClassVar[str] = ""
     secrets: ClassVar[tuple[str, ...]] = ()
@@ -165,8 +167,14 @@ class Section:
         self.warnings: list[str] = []  # shown with the result of the run
 
     def rows(self) -> QuerySet[Any]:
-        """Return all objects, with everything selected or prefetched that ``represent`` reads."""
-        raise NotImplementedError
+        """Return all objects, with everything selected or prefetched that ``represent`` reads.
+
+        By default, those of a model serializer, with the rows that their editable fields refer to.
+        """
+        model = self.serializer.Meta.model  # type: ignore[attr-defined]
+        related = [each.name for each in model._meta.fields if each.is_relation and each.editable]
+        rows: QuerySet[Any] = model.objects.select_related(*related) if related else model.objects.all()
+        return rows.prefetch_related(*(each.name for each in model._meta.many_to_many))
 
     def save(self, row: Any | None, fields: Any) -> Model:
         """Create (``row`` is ``None``) or update an object from the result of ``validate``.
@@ -190,6 +198,7 @@ class Section:
             recorder.watch(row for row, _ in changes)
             validated = ((row, self.validate(row, data)) for row, data in changes)
             if isinstance(self, BatchSection):
+                self.drop_unique_validators(self.key)  # the caller has looked for the keys
                 saved = self.save_all(list(validated))
             else:
                 save = self.save_from_file if is_from_file else self.save
@@ -233,10 +242,6 @@ class Section:
         """Return an object as plain data, without a query. Secrets are in clear; the engine hides them."""
         data = self._serializer.to_representation(row)
         return {name: data[name] for name in self.fields if name in data}
-
-    def audit_subject(self, row: Any) -> str:
-        """Return the name of an object in the audit log, without a query."""
-        return str(row)
 
     def audit_values(self, row: Any) -> Data:
         """Return what the audit log shows besides the fields of ``represent``, or in their place."""

@@ -102,8 +102,8 @@ def entities_save(*, entities: Sequence[Entity], actor: Actor) -> None:
             fields_clean(entity)
             if stored:
                 _check_moved_uplink(entity, stored)
-        new = [entity for entity, stored in versions if not stored]
-        changed = [
+        new: list[Entity] = [entity for entity, stored in versions if not stored]
+        changed: list[tuple[Entity, Entity]] = [
             (entity, stored) for entity, stored in versions if stored and edited(entity) != edited(stored)
         ]
         # Only what people edit: the rest may have changed since the entity was read, a rotated token above all.
@@ -112,7 +112,7 @@ def entities_save(*, entities: Sequence[Entity], actor: Actor) -> None:
         _check_tunnel_ports(versions)
         for entity, stored in changed:
             _update_follow(entity, stored)
-        _affected_mark([*new, *chain.from_iterable(changed)])
+        _affected_mark(chain(new, *changed))
 
 
 def _stored(entities: Sequence[Entity]) -> list[Entity | None]:
@@ -192,13 +192,27 @@ def validation_reported(entity: models.Model, *others: models.Model) -> Iterator
         with transaction.atomic():
             yield
     except (ValidationError, IntegrityError) as error:
-        try:
-            if not others:
+        if not others:
+            with model_errors_raised():
                 entity.full_clean()
-        except ValidationError as found:
-            field, messages = next(iter(found.message_dict.items()))
-            raise InvalidInputError("" if field == "__all__" else field, " ".join(messages)) from error
         raise InvalidInputError("", f"conflicts with another {entity._meta.verbose_name}") from error
+
+
+@contextmanager
+def model_errors_raised(prefix: str = "") -> Iterator[None]:
+    """Turn the first error of a model's own checks into an ``InvalidInputError``. ``prefix`` precedes its field."""
+    try:
+        yield
+    except ValidationError as error:
+        field, messages = next(iter(error.message_dict.items()))
+        raise InvalidInputError("" if field == "__all__" else prefix + field, " ".join(messages)) from error
+
+
+def row_save(row: models.Model, fields: Iterable[str]) -> None:
+    """Run a model's checks, and insert the row or update these fields. Raises ``InvalidInputError``."""
+    with validation_reported(row):
+        fields_clean(row)
+        row.save(update_fields=list(fields) if row.pk else None)
 
 
 def fields_save(*, entity: Entity, fields: Mapping[str, Any], actor: Actor) -> Entity:

@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 
 from django import forms
-from django.db.models import QuerySet
 
 from nfvportal.portal.accounts.access import Role
 from nfvportal.portal.config.section import Data, Section, Services
@@ -33,10 +32,6 @@ class BlockLists(Section):
         Step("Options", ["fetch_every_h", "allows_public_suffixes"]),
     )
 
-    def rows(self) -> QuerySet[BlockList]:
-        """Return all lists."""
-        return BlockList.objects.all()
-
     def save(self, row: BlockList | None, fields: Data) -> BlockList:
         """Create or change a list, and warn of the typed lines that it skips."""
         saved = list_save(row=row or BlockList(), fields=fields, actor=self.actor)
@@ -65,10 +60,6 @@ class RuleGroups(Section):
     reads = Role.VIEWER
     manual = "wan/rules.md#groups"
     address_fields = ("entries",)
-
-    def rows(self) -> QuerySet[RuleGroup]:
-        """Return all groups."""
-        return RuleGroup.objects.all()
 
     def form_fields(self, data: Data) -> Mapping[str, forms.Field]:
         """Return a line for each entry."""

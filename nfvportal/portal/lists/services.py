@@ -15,7 +15,11 @@ from nfvportal.common.name_lists import LIST_NAME
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.audit.services import audit_record
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported, with_fields
+from nfvportal.portal.inventory.services import (
+    Actor,
+    row_save,
+    with_fields,
+)
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.services import job_start
 from nfvportal.portal.lists.models import BlockList, Kind, ListUpload, ListVersion
@@ -40,17 +44,15 @@ def list_save(row: BlockList, fields: Mapping[str, Any], actor: Actor) -> BlockL
     Raises:
         InvalidInputError: names the field.
     """
-    before, was_stored = {name: getattr(row, name) for name in FIELDS}, row.pk is not None
+    before = {name: getattr(row, name) for name in FIELDS}
     _clean(with_fields(row, fields))
     changed = {name for name in FIELDS if getattr(row, name) != before[name]}
-    for name in sorted(changed & {"name", "kind"}) if was_stored else ():
+    for name in sorted(changed & {"name", "kind"}) if row.pk else ():
         if uses := uses_of(before["name"]):
             raise InvalidInputError(name, f"cannot be changed while {uses[0].title} uses the list")
     if "url" in changed and row.url:
         webhook_check(row.url)
-    with validation_reported(row):
-        fields_clean(row)
-        row.save(update_fields=changed if was_stored else None)
+    row_save(row, changed)
     if changed - {"name", "fetch_every_h"}:
         _read_again(row, actor, is_other_kind="kind" in changed)
     return row

@@ -4,13 +4,12 @@ import json
 import logging
 import subprocess
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from datetime import timedelta
-from typing import Final
+from typing import Any, Final
 from urllib.parse import unquote
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
-from django.core.exceptions import ValidationError
 from django.db import models, transaction
 from django.utils import timezone
 
@@ -21,6 +20,7 @@ from nfvportal.portal.accounts.fields import LostSecret
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.inventory.models import Site
+from nfvportal.portal.inventory.services import model_errors_raised, with_fields
 from nfvportal.portal.notices.addresses import origin_of
 from nfvportal.portal.notices.models import Notice, Recipient, Silence, What
 from nfvportal.portal.notices.webhooks import CLAIM, retry_at, webhook_check, webhook_post
@@ -92,12 +92,13 @@ def recipient_save(*, recipient: Recipient, sites: Iterable[Site] | None, actor:
 
 
 @recorded("silence")
-def silence_save(*, silence: Silence, actor: Actor) -> Silence:
+def silence_save(silence: Silence, fields: Mapping[str, Any], actor: Actor) -> Silence:
     """Create or change a silence.
 
     Raises:
         InvalidInputError: a field breaks its limit, or the actor is limited to other sites.
     """
+    with_fields(silence, fields)
     sites = sites_of(actor)
     if sites is not None and silence.site_id not in sites:
         raise InvalidInputError("site", "must be one of the sites that your account is restricted to")
@@ -107,7 +108,7 @@ def silence_save(*, silence: Silence, actor: Actor) -> Silence:
 
 
 @recorded("entity")
-def entity_delete(*, entity: Recipient | Silence, actor: Actor) -> None:
+def entity_delete(entity: Recipient | Silence, actor: Actor) -> None:
     """Delete a recipient with the messages it got, or a silence."""
     if isinstance(entity, Recipient):
         alarm_clear(kind=UNREACHABLE, key=f"recipient:{entity.pk}")
@@ -236,9 +237,6 @@ def _apprise(**asked: str) -> dict[str, str]:
 
 
 def _save(entity: models.Model) -> None:
-    try:
+    with model_errors_raised():
         entity.full_clean()
-    except ValidationError as error:
-        field, messages = next(iter(error.message_dict.items()))
-        raise InvalidInputError("" if field == "__all__" else field, " ".join(messages)) from error
     entity.save(force_insert=entity.pk is None, force_update=entity.pk is not None)

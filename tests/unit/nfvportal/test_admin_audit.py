@@ -121,6 +121,15 @@ def test_change_delete_and_create_are_audited(model: str, client: Client) -> Non
     assert PASSWORD not in str(list(AuditEntry.objects.values()))
 
 
+def test_what_a_service_refuses_is_shown_at_its_field(client: Client) -> None:
+    first, second = Link.objects.filter(a__device__name="gw-a", b__device__name="gw-b")[:2]
+    Link.objects.filter(pk=first.pk).update(tunnel_port=40001)
+    path, count = f"/admin/inventory/link/{second.pk}/change/", AuditEntry.objects.count()
+    answer = client.post(path, _typed(client.get(path)) | {"tunnel_port": 40001})
+    assert first.name in answer.context["adminform"].form.errors["tunnel_port"][0]
+    assert (Link.objects.get(pk=second.pk).tunnel_port, AuditEntry.objects.count()) == (None, count)
+
+
 def _as_new(typed: dict[str, Any]) -> dict[str, Any]:
     """Return what was typed without what refers to rows that went."""
     gone = ("-id", "-device", "-pair", "-home")

@@ -308,7 +308,7 @@ def _notices_things() -> dict[str, Any]:
         starts_at=now,
         ends_at=now + timedelta(hours=1),
     )
-    silence_save(silence=silence, actor=SystemActor("ci"))
+    silence_save(silence, {}, SystemActor("ci"))
     return {
         **dict.fromkeys(("/config/changes/", "/api/v1/config/changes/"), ChangeSet.objects.first()),
         "/config/objects/": silence,

@@ -14,12 +14,15 @@ from apps.wan.pairs.portal.branches import branches_add
 from apps.wan.pairs.portal.models import MapEpoch, SitePair, VirtualSubnet
 from apps.wan.uplinks.portal.models import Uplink
 from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.config.changes.edits import edits_apply
 from nfvportal.portal.config.models import ChangeRecord
 from nfvportal.portal.config.outcome import ConfigError
+from nfvportal.portal.config.section import Edit, SystemActor
 from nfvportal.portal.config.services import config_apply, config_export
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory import bulk
 from nfvportal.portal.inventory.models import DeviceMark, Link, Site
+from nfvportal.portal.inventory.tables.csv_exchange import table_import
 from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import run_job
 from tests.unit.wan.branches import HUB_COUNT, branch_table, device_make, lan_document
@@ -60,6 +63,33 @@ def changed(count):
     return lambda: config_apply(document, actor="ada")
 
 
+def edited(count):
+    """Change each site and site pair, as the page for many sites does."""
+    imported(count)()
+    edits = [
+        Edit(section, str(pk), values)
+        for section, rows, values in (
+            ("sites", Site.objects.filter(name__startswith="b"), {"title": "Shop"}),
+            ("wan.site_pairs", SitePair.objects, {"hold_max_s": 30}),
+        )
+        for pk in rows.values_list("pk", flat=True)
+    ]
+    return lambda: edits_apply(edits, SystemActor("ada"))
+
+
+def from_csv(count):
+    """Change each site, and add a device to it."""
+    imported(count)()
+    tables = {
+        "sites": ["name,title", *(f"b{number},Shop" for number in range(1, count + 1))],
+        "devices": ["name,site,kind", *(f"till{number},b{number},host" for number in range(1, count + 1))],
+    }
+    return lambda: [
+        table_import(table=table, text="\n".join(lines), actor="ada", is_dry_run=False)
+        for table, lines in tables.items()
+    ]
+
+
 def tried(write, count, look=lambda: None):
     """Return the statements of a write, and what it has left; then roll it back."""
     with transaction.atomic():
@@ -92,14 +122,14 @@ def everything():
     }
 
 
-@pytest.mark.parametrize("write", [imported, applied, changed])
+@pytest.mark.parametrize("write", [imported, applied, changed, edited, from_csv])
 def test_more_branches_take_no_more_statements(write, monkeypatch):
     monkeypatch.setattr(bulk, "ANALYZE_FROM_ROWS", 10_000)
     few, many = (tried(write, count)[0] for count in (6, 12))
     assert many - few == Counter()
 
 
-@pytest.mark.parametrize("write", [imported, applied, changed])
+@pytest.mark.parametrize("write", [imported, applied, changed, edited, from_csv])
 def test_a_batch_leaves_what_single_writes_leave(write, monkeypatch):
     _, together = tried(write, 4, everything)
     monkeypatch.setattr(bulk, "BATCH_SIZE", 1)
@@ -131,6 +161,13 @@ def test_conflicts_within_a_batch_are_named_as_those_with_stored_objects(monkeyp
     ]
     monkeypatch.setattr(bulk, "BATCH_SIZE", 1)
     assert problems() == together
+
+
+def test_two_edits_of_one_object_both_apply():
+    site = Site.objects.get(name="hq0")
+    edits = [Edit("sites", site.pk, {"title": "Main"}), Edit("sites", site.pk, {"tags": ["north"]})]
+    (record,) = edits_apply(edits, SystemActor("ada")).records
+    assert record.after == {"title": "Main", "tags": ["north"]}
 
 
 def worker_kill():

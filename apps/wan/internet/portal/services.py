@@ -3,7 +3,6 @@
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
-from django.core.exceptions import ValidationError
 from django.db.models import Q
 
 from apps.wan.forwards.portal.services import forwards_check
@@ -21,7 +20,7 @@ from apps.wan.uplinks.portal.models import Uplink
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.journal import current_recorder, recorded
 from nfvportal.portal.base.bulk_sql import grouped, rows_insert
-from nfvportal.portal.inventory.services import Actor, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import Actor, fields_clean, model_errors_raised, validation_reported
 
 
 def settings_fields(settings: WanSettings) -> dict[str, Any]:
@@ -136,11 +135,8 @@ def _shown_assign(draft: Draft, settings: WanSettings, others: Sequence[SitePair
     pair.carries_internet, is_shown = _carries_internet(pair, stored, others, given, settings)
     _assign(settings, {name: value for name, value in given.items() if is_shown or name not in INTERNET})
     settings.internet_access = settings.internet_access or default_mode
-    try:
+    with model_errors_raised():
         fields_clean(settings)
-    except ValidationError as error:
-        field, messages = next(iter(error.message_dict.items()))
-        raise InvalidInputError(field, " ".join(messages)) from error
 
 
 def _carries_internet(

@@ -23,6 +23,7 @@ class IpsecPeers(GatewaySection):
     serializer = IpsecPeerSerializer
     services = Services(peer_save, peer_delete)
     audit = "wan.ipsec_peer_{}"
+    audit_subject = "{row.gateway}:{row.name}"
     key = ("gateway", "name")
     fixed = ("gateway", "name")
     secrets = SECRETS
@@ -71,10 +72,6 @@ class IpsecPeers(GatewaySection):
     def page_of(self, row: IpsecPeer) -> str:
         """Return the peer's own page."""
         return row.get_absolute_url()
-
-    def audit_subject(self, row: IpsecPeer) -> str:
-        """Return its gateway and name."""
-        return f"{row.gateway.name}:{row.name}"
 
     def dependents(self, row: IpsecPeer) -> Iterator[str]:
         """Warn that its prefixes lose their protection."""

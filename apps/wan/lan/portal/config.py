@@ -165,6 +165,7 @@ class ZonePolicies(_LanSection):
 
     serializer = lan.ZonePolicySerializer
     audit = "wan.zone_policy_{}"
+    audit_subject = "{row.name}"
     key = ("name",)
     key_lookup = ""
     site_paths = ("users__gateway__site",)
@@ -183,10 +184,6 @@ class ZonePolicies(_LanSection):
     def page_of(self, row: Any) -> str:
         """Return no site, because a policy is shared."""
         return ""
-
-    def audit_subject(self, row: ZonePolicy) -> str:
-        """Return its name."""
-        return row.name
 
     def follow_rename(self, section: str, old: Data, name: str) -> Iterable[Edit]:
         """Keep every verdict when a site or a network is renamed."""

@@ -139,7 +139,9 @@ def lan_rows_save(*, changes: Sequence[LanChange], actor: Actor) -> None:
 
 
 def _batch_save(model: type[LanRow], changes: Sequence[LanChange], actor: Actor) -> None:
-    befores = [_assign(row, fields) for row, fields in changes]
+    befores = [_edited(row) if row.pk else None for row, _ in changes]
+    for row, fields in changes:
+        with_fields(row, fields, fixed=["gateway"])
     gateways = [row.gateway for row, _ in changes if not isinstance(row, ZonePolicy)]
     gateway_check(*gateways)
     site, versions = SiteRows({gateway.pk for gateway in gateways}), []
@@ -161,13 +163,6 @@ def _batch_save(model: type[LanRow], changes: Sequence[LanChange], actor: Actor)
         ):
             forwards_check(row.gateway)
     _publish(versions, actor)
-
-
-def _assign(row: LanRow, fields: Mapping[str, Any]) -> dict[str, Any] | None:
-    """Give a row new values, and return its former ones unless it is new."""
-    before = _edited(row) if row.pk else None
-    with_fields(row, fields, fixed=["gateway"])
-    return before
 
 
 @recorded("row")

@@ -2,14 +2,13 @@
 
 from bisect import bisect, insort
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import lru_cache
 from ipaddress import ip_interface, ip_network
 from itertools import chain
 from typing import Final, NamedTuple
 
-from django.core.exceptions import ValidationError
 from django.db import connection
 from django.db.models import Func, JSONField, QuerySet
 
@@ -27,6 +26,7 @@ from apps.wan.zones.engine.rules import TRUSTED
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.base.bulk_sql import grouped
 from nfvportal.portal.inventory.models import Interface
+from nfvportal.portal.inventory.services import model_errors_raised
 
 # Subnets get their links in the order of their indexes, so these come after all others.
 PROXY_INDEXES: Final = range(240, 256)
@@ -150,8 +150,8 @@ def _values_check(subnets: Sequence[Subnet]) -> None:
         )
         raise InvalidInputError("virtual_subnets", words)
     for at, subnet in enumerate(subnets):
-        row = VirtualSubnet(index=subnet.index, prefix=subnet.prefix)
-        _clean(partial(row.clean_fields, exclude=["pair"]), f"virtual_subnets[{at}].")
+        with model_errors_raised(f"virtual_subnets[{at}]."):
+            VirtualSubnet(index=subnet.index, prefix=subnet.prefix).clean_fields(exclude=["pair"])
 
 
 def _together_check(draft: Draft, known: list[_Taken]) -> None:
@@ -248,12 +248,3 @@ def _needs_check(draft: Draft, interfaces: Mapping[int, Sequence[Interface]]) ->
         )
     if pair.has_tcp_proxy:
         proxy_addresses(pair, [subnet.prefix for subnet in subnets], interfaces)
-
-
-def _clean(check: Callable[[], None], path: str = "") -> None:
-    """Run a model's own checks; what they find names the field."""
-    try:
-        check()
-    except ValidationError as error:
-        field, messages = next(iter(error.message_dict.items()))
-        raise InvalidInputError("" if field == "__all__" else path + field, " ".join(messages)) from error

@@ -5,13 +5,12 @@ from collections.abc import Iterator, Sequence
 
 from django.conf import settings
 from django.contrib.auth.models import User
-from django.db.models import QuerySet
 from django.db.models.functions import Lower
 from django.template.defaultfilters import pluralize
 
 from apps.wan.internet.engine.policy import PRIVATE
 from apps.wan.remote.portal.api import PeopleGroupSerializer, RemoteAccessSerializer
-from apps.wan.remote.portal.models import PeopleGroup, RemoteAccess, RemoteDevice
+from apps.wan.remote.portal.models import RemoteAccess, RemoteDevice
 from apps.wan.remote.portal.services import access_delete, access_save, group_delete, group_save
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal.gateway_section import GatewaySection
@@ -74,10 +73,6 @@ class Groups(Section):
     unordered = ("members",)
     fixed = ("name",)
     manual = MANUAL
-
-    def rows(self) -> QuerySet[PeopleGroup]:
-        """Return all groups."""
-        return PeopleGroup.objects.prefetch_related("members")
 
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:

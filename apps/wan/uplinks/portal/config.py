@@ -20,6 +20,7 @@ class Uplinks(GatewaySection):
     serializer = GatewayUplinkSerializer
     services = Services(uplink_save, uplink_delete)
     audit = "wan.uplink_{}"
+    audit_subject = "{row}"
     key = ("gateway", "interface")
     is_implied = True
     manual = "wan/guide.md#add-or-remove-an-uplink"
@@ -34,10 +35,6 @@ class Uplinks(GatewaySection):
         """Return all uplinks."""
         rows = Uplink.objects.select_related("gateway", "interface__device")
         return rows.annotate(has_tunnel=Exists(WanLink.objects.filter(uplink=OuterRef("pk"))))  # type: ignore[no-redef]  # the model declares it
-
-    def audit_subject(self, row: Uplink) -> str:
-        """Return its gateway and port."""
-        return str(row)
 
     def is_exported(self, row: Uplink) -> bool:
         """Whether no link describes it."""

@@ -29,7 +29,12 @@ from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.base.bulk_sql import grouped, rows_insert
 from nfvportal.portal.inventory.models import Device, Interface, Link
 from nfvportal.portal.inventory.ports import ports_check
-from nfvportal.portal.inventory.services import Actor, entity_save, fields_clean, validation_reported
+from nfvportal.portal.inventory.services import (
+    Actor,
+    entity_save,
+    row_save,
+    with_fields,
+)
 
 
 @recorded("uplink")
@@ -46,11 +51,8 @@ def uplink_save(uplink: Uplink, fields: Mapping[str, Any], actor: Actor) -> Upli
                 raise InvalidInputError(name, "cannot be changed; add another uplink instead")
     else:
         _place(uplink, fields["gateway"], fields["interface"], actor)
-    for name in fields.keys() & PROVIDER_FIELDS:
-        setattr(uplink, name, fields[name])
-    with validation_reported(uplink):
-        fields_clean(uplink)
-        uplink.save(update_fields=PROVIDER_FIELDS if before else None)
+    with_fields(uplink, {name: fields[name] for name in fields.keys() & PROVIDER_FIELDS})
+    row_save(uplink, PROVIDER_FIELDS)
     gateway, after = uplink.gateway, uplink.provider_values
     if not WanSettings.objects.filter(gateway=gateway).exists():
         wan_settings_save(settings=WanSettings(), fields={"gateway": gateway}, actor=actor)

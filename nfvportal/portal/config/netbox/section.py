@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 
 from django import forms
-from django.db.models import QuerySet
 
 from nfvportal.portal.config.netbox.api.serializers import NetBoxSourceSerializer
 from nfvportal.portal.config.netbox.models import Source
@@ -30,10 +29,6 @@ class Sources(Section):
         Step("Filters", ["tags", "sites", "tenants", "statuses"]),
         Step("Mapping", ["roles", "hub_interface", "prefix_site"]),
     )
-
-    def rows(self) -> QuerySet[Source]:
-        """Return all sources."""
-        return Source.objects.all()
 
     def represent(self, row: Source) -> Data:
         """Add the write-only token."""

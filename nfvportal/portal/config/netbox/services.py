@@ -5,14 +5,13 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from django.contrib.auth.models import AbstractBaseUser, AnonymousUser
-from django.core.exceptions import ValidationError
 
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.services import alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
 from nfvportal.portal.config.netbox.client import api_url, authorization, tls_context
 from nfvportal.portal.config.netbox.models import Source
-from nfvportal.portal.inventory.services import validation_reported, with_fields
+from nfvportal.portal.inventory.services import model_errors_raised, validation_reported, with_fields
 
 # Without the token, which is never shown.
 EDITABLE: Final = (
@@ -32,11 +31,8 @@ def source_check(source: Source) -> None:
     authorization(source.token)
     if source.ca_certificate:
         tls_context(source.ca_certificate)
-    try:
+    with model_errors_raised():
         source.clean_fields(exclude=["job"])
-    except ValidationError as error:
-        field, messages = next(iter(error.message_dict.items()))
-        raise InvalidInputError(field, " ".join(messages)) from error
 
 
 @recorded("source")

@@ -70,7 +70,8 @@ class EditViewSet(ReadViewSet):
 
     def get_queryset(self) -> QuerySet[Any]:
         """Return all rows."""
-        return self._section.rows() if self.queryset is None else super().get_queryset()
+        has_own = getattr(self, "queryset", None) is not None
+        return super().get_queryset() if has_own else self._section.rows()
 
     def save_fields(self, entity: Any, fields: Mapping[str, Any]) -> Any:
         """Give an entity checked values and save it."""

@@ -77,7 +77,7 @@ def lose_key(settings):
 
 @pytest.mark.parametrize("zone", ["Asia/Calcutta", "US/Eastern", "Europe/Kiev", "Asia/Saigon"])
 def test_old_names_of_time_zones_need_no_system_package(without_system_zones, admin_user, zone):
-    services.silence_save(silence=window(time_zone=zone), actor=admin_user)
+    services.silence_save(window(time_zone=zone), {}, admin_user)
     recipient_make()
     outage()
     tasks.check()
