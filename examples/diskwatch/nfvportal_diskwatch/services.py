@@ -4,12 +4,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from django.db import transaction
-from django.forms.models import model_to_dict
 
 from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.alarms.services import alarm_clear, alarm_report, alarms_clear_where
 from nfvportal.portal.audit.journal import recorded
-from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.desired_states import devices_mark
 from nfvportal_diskwatch.models import Disk
 
@@ -17,25 +15,19 @@ from nfvportal_diskwatch.models import Disk
 @recorded("disk")
 def disk_save(disk: Disk, fields: Mapping[str, Any], actor: AnyUser | None) -> Disk:
     """Create or change a disk; the affected devices get a new spec after the commit."""
-    before, former_device = model_to_dict(disk) if disk.pk else None, disk.device_id
+    former_device = disk.device_id
     for name, value in fields.items():
         setattr(disk, name, value)
     disk.save()
     devices_mark([former_device, disk.device_id])
-    audit_record(
-        actor=actor, action="diskwatch.disk_save", subject=str(disk), before=before, after=model_to_dict(disk)
-    )
     return disk
 
 
-@transaction.atomic
+@recorded("disk")
 def disk_delete(disk: Disk, actor: AnyUser) -> None:
     """Stop watching a disk, and close its alarm."""
     alarms_clear_where(about=f"disk:{disk.pk}")
     devices_mark([disk.device_id])
-    audit_record(
-        actor=actor, action="diskwatch.disk_delete", subject=str(disk), before=model_to_dict(disk), after=None
-    )
     disk.delete()
 
 
