@@ -192,7 +192,7 @@ def hosts_store(sightings: Collection[Sighting]) -> None:
     for values in LanHost.objects.filter(gateway__in=gateway_ids).values_list(*_Host._fields):
         host = _Host(*values)
         stored[host.gateway_id][host.key] = host
-    names, changed = _configured_names(gateway_ids), {}
+    names, changed = _configured_names(gateway_ids), set[tuple[int, str]]()
     for each in sorted(sightings, key=attrgetter("at")):
         own = stored[each.gateway_id]
         key = each.mac or next(
@@ -206,8 +206,8 @@ def hosts_store(sightings: Collection[Sighting]) -> None:
             before.seen_at,
             set(before.addresses),
         ):
-            changed[each.gateway_id, key] = None
-    if rows := [stored[gateway_id][key] for gateway_id, key in changed]:
+            changed.add((each.gateway_id, key))
+    if rows := [stored[gateway_id][key] for gateway_id, key in sorted(changed)]:
         with connection.cursor() as cursor:
             cursor.execute(_UPSERT, [json.dumps([(*row[:-1], row.seen_at.timestamp()) for row in rows])])
 
