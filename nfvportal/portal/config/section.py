@@ -84,7 +84,7 @@ class Section:
     Attributes:
         serializer: the REST serializer. Its writable fields are the fields of the section.
         services: those that ``save`` and ``delete`` call. A new object arrives as an empty row.
-        audit: the action of its audit entries, such as ``wan.pair_{}``, with a place for create, update or delete.
+        audit: the action of its audit entries, such as ``notices.recipient_{}`` for create, update or delete.
             Without it, the services write their own entries.
         audit_subject: the name of an object in those entries, as a format for a ``row`` of ``rows``.
         key: the fields that identify an object.

@@ -18,7 +18,7 @@ from tests.bed.agents import new_bed
 from tests.bed.internet import shop_company
 from tests.bed.network import PORTAL_ADDRESS, Host, inside, nft
 from tests.bed.processes import run
-from tests.benchmarks.fleet.gateways import DESTINATIONS
+from tests.benchmarks.fleet.light_agents import DESTINATIONS
 from tests.support import shop
 from tests.support.waiting import wait_until
 
