@@ -127,7 +127,7 @@ class SitePairAdmin(TableAdmin):
         """Wait for links and subnets."""
 
     def save_related(self, request: HttpRequest, form: Any, formsets: Any, change: bool) -> None:
-        """Save the pair with its links and subnets. A home whose link went is planned anew."""
+        """Save the pair with its links and subnets. A subnet whose preferred link was removed gets another."""
         for formset in formsets:
             formset.save(commit=False)  # only notes what changed, for the admin's own history
         links, subnets = (formset.values() for formset in formsets)

@@ -103,7 +103,7 @@ def _fleet_of(loop: asyncio.AbstractEventLoop) -> Fleet:
 
 @lru_cache(maxsize=1)
 def _ping_text(at_s: int) -> str:
-    """One for all who queue, who may be thousands."""
+    """Encode one ping a second for all waiting agents."""
     return wire.encode({"type": "ping", "at_s": at_s})
 
 

@@ -42,7 +42,7 @@ FLEET_SIZE: Final = "inventory:fleet_size"
 COUNT_REUSED_FROM: Final = 500
 # With so many agents, a fleet process asks for half as many heartbeats, and the sweep waits twice as long.
 SLOW_HEARTBEAT_FROM: Final = 3000
-# A sweep holds its rows and a thread for about a second. The next one takes the rest.
+# Limits how long a sweep holds its rows and its thread. The next sweep takes the rest.
 SWEPT_AT_ONCE: Final = 1000
 _IDENTITY: Final = ("name", "roles", "inherited_roles", "token_hash", "agent_name", "clock_offset_s")
 _OF_SESSION: Final = (

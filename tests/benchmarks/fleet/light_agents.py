@@ -1,4 +1,4 @@
-"""Branches at rest that cost a tenth of a real agent, so that ten thousand leave the cores to the portal.
+"""Branches at rest that cost less than real agents, so that ten thousand leave the cores to the portal.
 
 They send what ``gateways.Gateway`` sends while nothing fails, and pace, acknowledge and reconnect as the agent does.
 They behave as if they had run for hours: they send no fast samples, and report their hosts at a random time of each

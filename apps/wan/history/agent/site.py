@@ -8,7 +8,7 @@ from typing import Final
 from apps.wan.formats.lan_spec import MAX_HOSTS, MAX_TALKERS
 from apps.wan.shared.agent.rows import Row
 
-# Usage is half of what a branch costs the portal.
+# Usage is the largest summary that a branch sends regularly.
 USAGE_EVERY_S, SPARING_USAGE_EVERY_S = 300.0, 900.0
 LEASES_AGAIN_S: Final = 3600.0
 # A renewal is reported before the portal takes the lease for expired. Leases are offered here once a minute.

@@ -103,7 +103,7 @@ class Sighting(NamedTuple):
 
 
 class _Host(NamedTuple):
-    """A row of ``LanHost``. A large fleet reports millions an hour, and model instances are slow to make."""
+    """A row of ``LanHost``. Model instances are too slow for the hosts of a large fleet."""
 
     gateway_id: int
     key: str

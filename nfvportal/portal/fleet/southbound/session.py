@@ -423,9 +423,8 @@ class Session:
             return (welcome, *withdrawals) if withdrawals else self._refuse("unknown_device", DELETED)
         capabilities = dict(frame["capabilities"])
         event_id = self._resume(capabilities.pop(wire.RESUME, None))
-        if self._can_slow_down and self._pace().get(
-            "is_overloaded"
-        ):  # or it would send its summaries at once
+        # Otherwise the agent would send its summaries before the first pong tells it to wait.
+        if self._can_slow_down and self._pace().get("is_overloaded"):
             welcome = Send({**welcome.frame, "is_overloaded": True})
         held = tuple(frame.get("held", ()))
         online = GoOnline(frame["version"], frame["boot_id"], capabilities, frame["device"], held, event_id)

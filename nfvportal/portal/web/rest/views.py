@@ -63,7 +63,7 @@ class EditViewSet(ReadViewSet):
 
     The configuration section of the serializer's model has the rows, and saves and deletes them. A view without one
     sets ``queryset``, and overrides ``save_fields`` and ``delete_entity``. The row is locked from the check of its tag
-    to the change: of two who change the same version, the second is told.
+    to the change: the second of two requests for the same version gets an error.
     """
 
     http_method_names: Sequence[str] = ["get", "head", "options", "post", "put", "patch", "delete"]

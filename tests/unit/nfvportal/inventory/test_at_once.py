@@ -33,7 +33,7 @@ def test_a_change_of_words_does_not_bring_an_old_token_back(devices: list[Device
 
 
 def test_an_import_changes_only_what_its_columns_say(devices: list[Device], monkeypatch) -> None:
-    """While the first batch is written, somebody rotates the second device's token and gives it a role."""
+    """While the first batch is written, another user rotates the second device's token and gives it a role."""
     monkeypatch.setattr("nfvportal.portal.inventory.bulk.BATCH_SIZE", 1)
     tokens = []
 
