@@ -1,7 +1,6 @@
 """The rows of the list of site pairs. ``pairWords`` in ``static/js/wan/words.js`` labels one pair in the same way."""
 
-from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
@@ -133,13 +132,13 @@ class PairLine:
 
 
 def pair_lines(pairs: QuerySet[SitePair], now_s: float) -> list[PairLine]:
-    """Return the rows of some pairs, worst first. Six queries."""
+    """Return the rows of some pairs, in their order. Six queries."""
     summaries = pair_summaries(pairs)
     agents = {agent["device"]: agent for agent in summaries["agents"]}
     fresh_after = datetime.fromtimestamp(now_s, UTC) - FRESH
     losing = WanLink.objects.filter(latest__mean_loss_ratio__gte=LOSS_RATIO, latest__at__gte=fresh_after)
     lossy = set(losing.order_by().values_list("link__name", flat=True))
-    lines = [
+    return [
         PairLine(
             _with_losses(pair, lossy),
             _age(pair, agents, now_s),
@@ -148,7 +147,6 @@ def pair_lines(pairs: QuerySet[SitePair], now_s: float) -> list[PairLine]:
         )
         for pair in summaries["pairs"]
     ]
-    return sorted(lines, key=lambda line: line.rank)
 
 
 def _with_losses(pair: PairData, lossy: set[str]) -> PairData:
@@ -179,18 +177,6 @@ def _age(pair: PairData, agents: Mapping[str, AgentData], now_s: float) -> str:
 
 def _span(duration_s: float) -> str:
     return duration_text(timedelta(seconds=duration_s))
-
-
-def lines_verdict(lines: Sequence[PairLine]) -> tuple[str, str]:
-    """Return the state of all rows together, and how many are in which state."""
-    counts = Counter(line.state for line in lines)
-    labels = STATES | {"unknown": "without failover"}
-    parts = [
-        f"{counts[state]:,} {label}" for state, label in labels.items() if counts[state] and state != "up"
-    ]
-    faults = counts.keys() - {"up", "pending"}
-    state = "down" if counts["down"] else "degraded" if faults else "pending" if counts["pending"] else "up"
-    return state, ", ".join([*parts, f"{counts['up']:,} of {len(lines):,} site pairs up."])
 
 
 def rate_text(bps: float | None) -> str:

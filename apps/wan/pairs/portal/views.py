@@ -12,7 +12,8 @@ from apps.wan.gateway.portal.site_forms import BranchForm, BranchTableForm, Offi
 from apps.wan.pairs.portal.branch_import import branch_import_start
 from apps.wan.pairs.portal.lines import headquarters_offered
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.pair_lines import STATES, lines_verdict, pair_lines
+from apps.wan.pairs.portal.pair_index import entries_verdict, pair_entries
+from apps.wan.pairs.portal.pair_lines import STATES, pair_lines
 from apps.wan.pairs.portal.selectors import pairs_of
 from apps.wan.shared.portal.host_addresses import pair_url
 from apps.wan.uplinks.portal.views import sites_table
@@ -26,9 +27,9 @@ from nfvportal.portal.web.pages.listing import Choice, Column, listing_of
 # A longer table of branches is imported by a job.
 MAX_BRANCHES_AT_ONCE: Final = 20
 COLUMNS: Final = (
-    Column("Site pair", "name", lambda line: line.pair["name"]),
+    Column("Site pair", "name", "name"),
     Column("State", "state", "rank"),
-    Column("Links", "links", lambda line: len(line.pair["links"])),
+    Column("Links", "links", "link_count"),
     Column("Throughput", "throughput", "throughput_bps", is_number=True),
     Column("Details"),
 )
@@ -38,14 +39,16 @@ CHOICES: Final = (Choice("State", "state", "state", STATES),)
 @role_required(Role.VIEWER, by_site=True)
 def pair_list(request: HttpRequest) -> HttpResponse:
     """Show the uplinks of single sites and headquarters, and one page of site pairs, worst first."""
-    lines = pair_lines(pairs_of(request.user), time.time())
-    state, summary = lines_verdict(lines)
-    listing = listing_of(request, lines, COLUMNS, find_in=["text"], choices=CHOICES)
-    pairs = SitePair.objects.filter(name__in=[line.pair["name"] for line in listing.page])
+    now_s = time.time()
+    entries = pair_entries(pairs_of(request.user), now_s)
+    state, summary = entries_verdict(entries)
+    listing = listing_of(request, entries, COLUMNS, find_in=["text"], choices=CHOICES)
+    pairs = SitePair.objects.filter(name__in=[entry.name for entry in listing.page])
+    lines = {line.pair["name"]: line for line in pair_lines(pairs, now_s)}
     ends = pairs.values_list("name", "gateway_a__site", "gateway_b__site")
     urls = {name: pair_url(request.user, name, (branch, hub)) for name, branch, hub in ends}
-    rows = [(line, urls.get(line.pair["name"], "")) for line in listing.page]
-    shown = {"listing": listing, "rows": rows, "total": len(lines), "state": state, "summary": summary}
+    rows = [(lines[each.name], urls.get(each.name, "")) for each in listing.page if each.name in lines]
+    shown = {"listing": listing, "rows": rows, "total": len(entries), "state": state, "summary": summary}
     return render(request, "wan/index.html", {**shown, "uplinks": sites_table(request.user)})
 
 
