@@ -64,6 +64,10 @@ def read_record(kind: type[T], path: str, value: object, **given: object) -> T:
     return made
 
 
+# Named, because building a union takes longer than the test, which runs for each value.
+_SCALAR, _SEQUENCE = str | int | float | None, tuple | list
+
+
 def write_record(record: object) -> dict[str, Any]:
     """Return a record as JSON values. A value with a method ``to_json`` writes itself."""
     return {
@@ -74,11 +78,11 @@ def write_record(record: object) -> dict[str, Any]:
 
 
 def _written(value: Any) -> Any:
-    if isinstance(value, str | int | float | None):
+    if isinstance(value, _SCALAR):
         return value
     if hasattr(value, "to_json"):
         return value.to_json()
-    if isinstance(value, tuple | list):
+    if isinstance(value, _SEQUENCE):
         return list(map(_written, value))
     if is_dataclass(value):
         return write_record(value)

@@ -6,6 +6,7 @@ One worker at a time runs them. If one fails or meets a long lock, its events go
 import logging
 import time
 from collections import defaultdict
+from collections.abc import Callable
 from datetime import timedelta
 from pkgutil import resolve_name
 from typing import Final
@@ -44,13 +45,18 @@ def storm_note() -> None:
 
 
 def is_storm() -> bool:
-    """Whether many events wait."""
-    return STORM_KEY in cache or waiting_events().order_by()[STORM_FROM_EVENTS:].exists()
+    """Whether many events wait, or are expected from a crowd of agents that is connecting."""
+    return STORM_KEY in cache or many_events_wait()
 
 
-def yields_to_storm(work: str) -> bool:
-    """Whether some bookkeeping should skip its turn because many events wait. It still gets a turn now and then."""
-    return is_storm() and not cache.add(f"storm:{work}", True, YIELD_AT_MOST_S)
+def many_events_wait() -> bool:
+    """Whether the reactions have fallen behind."""
+    return waiting_events().order_by()[STORM_FROM_EVENTS:].exists()
+
+
+def yields_to_storm(work: str, is_stormy: Callable[[], bool] = is_storm) -> bool:
+    """Whether some work should skip its turn during a storm. It still gets a turn now and then."""
+    return is_stormy() and not cache.add(f"storm:{work}", True, YIELD_AT_MOST_S)
 
 
 def bulk_reactions_run() -> int:

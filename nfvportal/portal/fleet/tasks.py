@@ -6,6 +6,7 @@ from celery import shared_task
 from django.core.cache import cache
 from django.db.models import Expression
 
+from nfvportal.celery import app
 from nfvportal.portal.base.work import Work
 from nfvportal.portal.events.bulk_reactions import is_storm
 from nfvportal.portal.fleet.device_alarms import device_alarms_sweep
@@ -14,7 +15,12 @@ from nfvportal.portal.fleet.samples import Batch, samples_ingest
 from nfvportal.portal.fleet.sessions import ADMITTING, devices_sweep
 from nfvportal.portal.fleet.summaries import summaries_store
 from nfvportal.portal.fleet.takeovers import standby_alarms_sweep
-from nfvportal.portal.inventory.desired_states import devices_reconcile, marked_reconcile
+from nfvportal.portal.inventory.desired_states import (
+    BATCH_FROM,
+    devices_reconcile,
+    has_backlog,
+    marked_reconcile,
+)
 from nfvportal.portal.inventory.models import Device, DeviceMark, QueuedSummary
 from nfvportal.portal.jobs.turns import next_turn
 
@@ -44,7 +50,10 @@ def check_standbys() -> None:
 @shared_task(name="inventory.reconcile")
 def reconcile(device_ids: list[int] | None = None) -> int:
     """Compute the desired states of devices that somebody marked: these, or all."""
-    return marked_reconcile(device_ids, budget_s=RECONCILE_BUDGET_S)
+    count = marked_reconcile(device_ids, budget_s=RECONCILE_BUDGET_S)
+    if count >= BATCH_FROM and has_backlog():  # without the pause until the next scheduled run
+        app.send_task("inventory.reconcile", queue="control", retry=False, expires=RECONCILE_BUDGET_S)
+    return count
 
 
 def reconcile_work(_now: Expression) -> Work:
@@ -55,7 +64,7 @@ def reconcile_work(_now: Expression) -> Work:
 @shared_task(name="inventory.reconcile_all")
 def reconcile_all() -> int:
     """Compute the desired states of every device; of a large inventory, the next share, or several after a start."""
-    if is_storm() or ADMITTING in cache:
+    if is_storm() or ADMITTING in cache or has_backlog():
         return 0
     ids = list(Device.objects.order_by().values_list("pk", flat=True))
     outdated_count = cache.get(OUTDATED, 0)

@@ -17,7 +17,7 @@ from typing import Any, Final
 import django.db
 from django.core.cache import cache
 from django.db import connection, transaction
-from django.db.models import Prefetch
+from django.db.models import Min, Prefetch
 from django.utils import timezone
 
 from nfvportal.celery import app
@@ -26,7 +26,7 @@ from nfvportal.common.parts import MAX_SPEC_BYTES, spec_text
 from nfvportal.portal.accounts.fields import LostSecret
 from nfvportal.portal.audit.journal import current_recorder
 from nfvportal.portal.base.bulk_sql import rows_update, try_lock, unlock
-from nfvportal.portal.events.bulk_reactions import yields_to_storm
+from nfvportal.portal.events.bulk_reactions import many_events_wait, yields_to_storm
 from nfvportal.portal.inventory.agent_messages import agent_tell, agents_tell
 from nfvportal.portal.inventory.bulk import defer
 from nfvportal.portal.inventory.desired import SPECS, Spec, specs_of
@@ -113,18 +113,38 @@ def marked_reconcile(device_ids: Iterable[int] | None = None, *, budget_s: float
     if len(small) < BATCH_FROM:
         count = _each(small, only_marked=True) if len(small) < TOGETHER_FROM else _batch(small)
         small = []
-    if not (small or sizes) or yields_to_storm("desired_states"):
+    # Not to a crowd of agents: it may be waiting for just these states.
+    if not (small or sizes) or yields_to_storm("desired_states", many_events_wait):
         return count
     until_s = time.monotonic() + budget_s
     with try_lock(_BACKLOG_LOCK) as is_mine:
-        rested = (
-            pk for pk, size in sizes.items() if cache.add(f"computed:{pk}", True, size // REST_BYTES_PER_S)
-        )
-        for batch in _batches(small) if is_mine else ():
+        if not is_mine:
+            return count
+        for batch in _batches(small):
             count += _batch(batch)
             if time.monotonic() >= until_s:
                 break
-        return count + (_each(rested, only_marked=True) if is_mine else 0)
+        return count + (_large_reconcile(sizes, until_s) if sizes else 0)
+
+
+def has_backlog() -> bool:
+    """Whether more devices are marked than one batch takes."""
+    return DeviceMark.objects.order_by().values("device_id").distinct()[BATCH_SIZE:].exists()
+
+
+def _large_reconcile(sizes: Mapping[int, int], until_s: float) -> int:
+    """Compute the devices with large specs that have rested, longest waiting first; return how many.
+
+    During a backlog, all share one rest. A few headquarters would otherwise take all the time from their branches.
+    """
+    marks = DeviceMark.objects.filter(device_id__in=sizes).values("device_id").annotate(oldest=Min("pk"))
+    count, is_shared = 0, has_backlog()
+    for pk in marks.order_by("oldest").values_list("device_id", flat=True):
+        if cache.add(f"computed:{'any' if is_shared else pk}", True, sizes[pk] // REST_BYTES_PER_S):
+            count += _each([pk], only_marked=True)
+            if time.monotonic() >= until_s:
+                break
+    return count
 
 
 def devices_reconcile(device_ids: Iterable[int] | None = None) -> int:

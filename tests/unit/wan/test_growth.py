@@ -10,20 +10,23 @@ from datetime import timedelta
 from ipaddress import ip_network
 
 import pytest
+from django.core.cache import cache
 from django.db import connection
 from django.utils import timezone
 
 from apps.wan import tasks
 from apps.wan.formats.gateway_spec import MAX_PAIRS, parse_gateway_spec
 from apps.wan.formats.pair_spec import MAX_PAIR_NUMBER
-from apps.wan.gateway.portal.reactions import troubled_pairs
+from apps.wan.gateway.portal.reactions import JUST_CHANGED, troubled_pairs
 from apps.wan.gateway.portal.specs import gateway_spec
-from apps.wan.pairs.portal import branch_import, checks
+from apps.wan.pairs.portal import branch_import, checks, pair_index
 from apps.wan.pairs.portal import services as pairs
 from apps.wan.pairs.portal.branch_table import branch_arguments, branch_rows
 from apps.wan.pairs.portal.branches import branch_add, branches_add
 from apps.wan.pairs.portal.drafts import Draft, Subnet
 from apps.wan.pairs.portal.models import LinkLatest, LinkState, MapEpoch, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.pair_index import entry_of, pair_entries
+from apps.wan.pairs.portal.pair_lines import pair_lines
 from apps.wan.pairs.portal.reports import link_states_of
 from apps.wan.pairs.portal.selectors import pair_data, pair_list
 from apps.wan.pairs.portal.subnets import subnets_check
@@ -34,7 +37,9 @@ from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.services import alarm_report
 from nfvportal.portal.audit.models import AuditEntry
+from nfvportal.portal.events.bulk_reactions import STORM_KEY, storm_note
 from nfvportal.portal.events.models import Event
+from nfvportal.portal.fleet.tasks import reconcile_all
 from nfvportal.portal.inventory import bulk, desired_states
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.enrolment import enrolment_find
@@ -208,6 +213,40 @@ def test_summaries_equal_the_data_of_single_pairs():
     assert pair_summaries(SitePair.objects.filter(pk=pair.pk))["pairs"] == expected[:1]
 
 
+def test_pairs_that_the_database_finds_up_are_listed_as_if_judged_in_full(monkeypatch):
+    pairs_make(14)
+    now, links = timezone.now(), list(WanLink.objects.filter(link__name__endswith="lte").order_by("pair"))
+    Device.objects.update(status="online")
+    LinkState.objects.update(state="up", direction="")
+    LinkLatest.objects.update(at=now)
+    latest = [LinkLatest.objects.filter(wan_link=link) for link in links]
+    latest[0].update(at=now - timedelta(hours=1))
+    latest[1].update(mean_loss_ratio=0.5)
+    latest[2].delete()
+    links[3].states.first().delete()
+    links[4].states.update(state="pausing")
+    LinkState.objects.filter(pk=links[5].states.first().pk).update(device=links[0].pair.gateway_a)
+    WanLink.objects.filter(pk=links[6].pk).update(drain={"actor": "ada"})
+    Device.objects.filter(pk=links[7].pair.gateway_a_id).update(status="offline")
+    second = device_make("b009", "b009-gw2", "wan.gateway")
+    told = {str(second.pk): {"is_active": True, "at_s": 1}}
+    Standby.objects.create(gateway=links[8].pair.gateway_a, device=second, addresses=[], told=told)
+    latest[9].update(rx_bps=None, tx_bps=None)
+    latest[10].update(rx_bps=None, tx_bps=1e12)
+    LinkLatest.objects.filter(wan_link__pair=links[11].pair).update(rx_bps=None, tx_bps=None)
+
+    def comparable(entries):
+        return [entry._replace(text=set(entry.text.split())) for entry in entries]
+
+    everything, judged = SitePair.objects.all(), []
+    lines = sorted(pair_lines(everything, now.timestamp()), key=lambda line: line.rank)
+    monkeypatch.setattr(
+        pair_index, "pair_lines", lambda *given: judged.extend(given[0]) or pair_lines(*given)
+    )
+    assert comparable(pair_entries(everything, now.timestamp())) == comparable(map(entry_of, lines))
+    assert judged == [link.pair for link in links[:9]]
+
+
 def test_the_list_is_paged_worst_first_and_never_shows_stale_data_as_healthy():
     pairs_make(55)
     Device.objects.update(status="online")
@@ -219,7 +258,7 @@ def test_the_list_is_paged_worst_first_and_never_shows_stale_data_as_healthy():
 
     def listed(query=""):
         page = viewer.get(f"/wan/pairs/?{query}")
-        return [(line.pair["name"], line.label, line.throughput) for line in page.context["listing"].page]
+        return [(line.pair["name"], line.label, line.throughput) for line, _ in page.context["rows"]]
 
     assert listed()[:4] == [
         ("b055-hq", "down", "\N{EN DASH}"),
@@ -236,6 +275,7 @@ def test_the_list_is_paged_worst_first_and_never_shows_stale_data_as_healthy():
 def test_the_periodic_task_takes_turns_and_reaches_every_pair(hubs, monkeypatch):
     add(range(1, 7))
     MapEpoch.objects.all().delete()
+    DesiredState.objects.update(changed_at=timezone.now() - JUST_CHANGED)
     monkeypatch.setattr(tasks, "PAIRS_PER_RUN", 2)
     for count in (2, 4, 6):
         tasks.reconcile()
@@ -243,13 +283,17 @@ def test_the_periodic_task_takes_turns_and_reaches_every_pair(hubs, monkeypatch)
 
 
 @pytest.mark.slow
-def test_a_pair_that_loses_packets_or_has_an_alarm_does_not_wait_for_its_turn(hubs):
+def test_a_pair_that_loses_packets_has_an_alarm_or_was_changed_does_not_wait_for_its_turn(hubs):
     add(range(1, 4))
+    marked_reconcile()
+    DesiredState.objects.update(changed_at=timezone.now() - JUST_CHANGED)
     lossy, alarmed, healthy = SitePair.objects.order_by("pk")
     for pair, loss_ratio in ((lossy, 0.05), (healthy, 0.001)):
         LinkLatest.objects.create(wan_link=pair.links.first(), at=timezone.now(), loss_ratio=loss_ratio)
     alarm_report(kind="wan.poor_quality", key=f"site_pair:{alarmed.pk}/1", subject="b2", words="Lossy.")
     assert troubled_pairs() == {lossy.pk, alarmed.pk}
+    DesiredState.objects.filter(device=healthy.gateway_a).update(changed_at=timezone.now())
+    assert troubled_pairs() == {lossy.pk, alarmed.pk, healthy.pk}
 
 
 @pytest.mark.slow
@@ -335,3 +379,29 @@ def test_the_state_of_a_full_gateway_reaches_the_portal_in_several_frames():
     links = [row["name"] for frame in frames for row in link_states_of(Event(data=frame["data"]))]
     tunnels = [row["link"] for frame in frames for row in frame["data"]["tunnels"]]
     assert sorted(links) == sorted(tunnels) == sorted(name for both in names for name in both)
+
+
+@pytest.mark.slow
+def test_branches_get_their_configuration_before_large_headquarters_and_in_spite_of_a_crowd(
+    hubs, monkeypatch
+):
+    add(range(1, 9))
+    marked_reconcile()
+    large = DesiredState.objects.filter(device__name__startswith="hq")
+    large.update(size_bytes=10**7)
+    hub_ids = sorted(large.values_list("device", flat=True), reverse=True)
+    for name, value in {"BATCH_FROM": 2, "BATCH_SIZE": 2}.items():
+        monkeypatch.setattr(desired_states, name, value)
+    cache.clear()
+    storm_note()
+    for pk in (*hub_ids, *Device.objects.values_list("pk", flat=True)):
+        DeviceMark.objects.create(device_id=pk)
+    marked = DeviceMark.objects.values_list("device_id", flat=True)
+
+    assert [marked_reconcile(budget_s=0) for _ in range(2)] == [3, 2]
+    assert set(marked.all()) & set(hub_ids) == set(hub_ids[1:]), "only the one that has waited longest"
+    cache.delete(STORM_KEY)
+    assert reconcile_all() == 0, "the periodic computation of all waits too"
+    marked_reconcile(budget_s=600)
+    assert not marked.exists()
+    cache.clear()

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from copy import copy
+from datetime import timedelta
 from typing import Final
 
 from django.db.models import Prefetch, Q
@@ -25,11 +26,15 @@ from apps.wan.standby.portal import services as standbys
 from apps.wan.uplinks.portal.alarms import uplink_alarms_compare
 from apps.wan.uplinks.portal.reports import health_record
 from nfvportal.portal.alarms.models import Alarm
+from nfvportal.portal.base.bulk_sql import among
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.inventory.desired_states import has_backlog
+from nfvportal.portal.inventory.models import DesiredState, Device
 from nfvportal.portal.jobs.turns import next_turn
 
 PAIRS_AT_ONCE: Final = 400
+# The periodic check needs this long for all site pairs of a full headquarters.
+JUST_CHANGED: Final = timedelta(minutes=1)
 
 
 def gateway_events_record(events: Sequence[Event]) -> None:
@@ -111,7 +116,10 @@ def pairs_compare(
 
 
 def troubled_pairs() -> set[int]:
-    """Return the site pairs whose alarms may begin or end without an event: a link is down or lossy, or one lasts."""
+    """Return the site pairs whose alarms may begin or end without an event.
+
+    A link is down or lossy, an alarm lasts, or a gateway's configuration has just changed and may be incomplete.
+    """
     failed = LinkState.objects.exclude(state="up").values_list("wan_link__pair", flat=True)
     lossy = LinkLatest.objects.filter(loss_ratio__gte=POOR_LOSS_RATIO).values_list(
         "wan_link__pair", flat=True
@@ -120,7 +128,13 @@ def troubled_pairs() -> set[int]:
     alarmed = (
         key.partition("/")[0].removeprefix("site_pair:") for key in alarms.values_list("key", flat=True)
     )
-    return {*failed, *lossy, *map(int, alarmed)}
+    troubled = {*failed, *lossy, *map(int, alarmed)}
+    if has_backlog():  # the gateways' configurations come first
+        return troubled
+    changed = DesiredState.objects.filter(role="wan.gateway", changed_at__gt=timezone.now() - JUST_CHANGED)
+    gateways = among(changed.values_list("device", flat=True))
+    edited = SitePair.objects.filter(Q(gateway_a__in=gateways) | Q(gateway_b__in=gateways)).order_by()
+    return troubled.union(edited.values_list("pk", flat=True))
 
 
 def unreachable_pairs_compare() -> None:
