@@ -72,18 +72,6 @@ class Cause:
     words: str
 
 
-def clusters_read() -> None:
-    """Ask all clusters, unless another worker still does: silent ones shall never hold more than one."""
-    with connection.cursor() as cursor:
-        cursor.execute("SELECT pg_try_advisory_lock(%s)", [_LOCK])
-        if cursor.fetchone() != (True,):
-            return
-        try:
-            _read_all()
-        finally:
-            cursor.execute("SELECT pg_advisory_unlock(%s)", [_LOCK])
-
-
 def reports_take(*, device_id: int, columns: Mapping[str, Sequence[Any]]) -> None:
     """Take what the agent of a device with members says last; when it is news, look at the cluster at once.
 
@@ -200,8 +188,8 @@ def cluster_look(*, cluster_id: int) -> None:
             cursor.execute("SELECT pg_advisory_unlock(%s, %s)", [_LOCK, cluster_id % 2**31])
 
 
-def _read_all() -> None:
-    """Ask side by side, so that one that is silent holds up no other; nothing but the asking runs in threads."""
+def clusters_read() -> None:
+    """Ask all side by side, so that one that is silent holds up no other; nothing but the asking runs in threads."""
     clusters = list(cluster_list())
     with ThreadPoolExecutor(CLUSTERS_AT_ONCE) as pool:
         readings = {cluster: pool.submit(_read, cluster) for cluster in clusters}
