@@ -4,6 +4,7 @@
 import asyncio
 import json
 import time
+from types import SimpleNamespace
 
 import pytest
 from django.core.cache import cache, caches
@@ -13,8 +14,9 @@ from nfvportal.agent.connection import Connection
 from nfvportal.agent.spool import Spool
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.fleet import consumers, device_alarms, fleet, sessions
+from nfvportal.portal.fleet import consumers, device_alarms, fleet, sessions, summaries
 from nfvportal.portal.fleet.leases import lease_request
+from nfvportal.portal.inventory import desired_states
 from nfvportal.portal.inventory.models import Device, QueuedSummary, Site
 from tests.support.web import eventually, in_database
 from tests.unit.nfvportal.fleet.served_agent import (
@@ -230,6 +232,39 @@ def test_a_large_outage_is_swept_in_shares(monkeypatch):
     for count in (2, 3):
         device_alarms.device_alarms_sweep()
         assert Alarm.objects.filter(kind=device_alarms.OFFLINE, lasts=True).count() == count
+
+
+def test_a_worker_that_leaves_summaries_in_the_inbox_sends_itself_after_them(monkeypatch):
+    sent = []
+    monkeypatch.setattr(summaries.app, "send_task", lambda name, **_: sent.append(name))
+    QueuedSummary.objects.create(device_id=1, role="gone", batches="[]")
+    with monkeypatch.context() as hurried:
+        hurried.setattr(summaries, "BUDGET_S", 0)
+        assert (summaries.summaries_store(), sent) == (0, ["inventory.store_summaries"])
+    assert (summaries.summaries_store(), len(sent)) == (1, 1)
+
+
+def test_one_message_tells_the_pages_of_many_devices(monkeypatch):
+    sent = []
+    monkeypatch.setattr(desired_states, "publish", lambda *message: sent.append(message[2]))
+    for device_ids in ((), (7, 7), (7, 8)):
+        desired_states.device_announce(*device_ids)
+    assert sent == [{"device": 7}, {}]
+
+
+@pytest.mark.parametrize("count", [3, 501, 3000])
+async def test_every_agent_is_noted_as_seen_before_the_sweep_would_doubt_it(count, monkeypatch):
+    seen, own = set(), fleet.Fleet(1)
+    monkeypatch.setattr(sessions, "sessions_seen", lambda heard: seen.update(heard.values()) or set())
+    monkeypatch.setattr(sessions, "device_states", lambda _: {})
+    for pk in range(count):
+        member = SimpleNamespace(device_id=pk, is_welcomed=True, was_heard=lambda: True)
+        member.due_work = lambda *_, **__: []
+        own._consumers[pk] = {str(pk): member}
+    offline_after = sessions.OFFLINE_AFTER * (2 if count >= sessions.SLOW_HEARTBEAT_FROM else 1)
+    for _ in range(int(offline_after.total_seconds() / 2 / fleet.LOOK_EVERY_S) - 1):
+        await own._look()
+    assert len(seen) == count
 
 
 def test_requests_and_tasks_share_the_connections_of_the_cache():
