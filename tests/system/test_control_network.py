@@ -64,6 +64,7 @@ def cut_repair_undo(page: Page, lab) -> None:
 
 
 @pytest.mark.skipif(chromium_path() is None, reason=MISSING)
+@pytest.mark.long
 def test_two_links_are_cut_in_thought_then_for_real_repaired_and_undone() -> None:
     with (
         chromium() as browser,

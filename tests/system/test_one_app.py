@@ -14,6 +14,7 @@ from tests.support.examples import repetitions
 
 
 @pytest.mark.parametrize("name", repetitions(["wan"], long=DEFAULT_APPS))
+@pytest.mark.long
 def test_one_app_alone(name, monkeypatch):
     monkeypatch.setenv("NFV_APPS", name)
     with whole_portal("--no-lab", "--topology", PortalOptions().topology) as portal:

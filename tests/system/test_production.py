@@ -233,6 +233,7 @@ def fleet(machine: Machine) -> Iterator[Fleet]:
     fleet.process.communicate()
 
 
+@pytest.mark.long
 def test_processes_are_replaced_without_a_failed_request_or_a_lost_event(
     machine: Machine, fleet: Fleet, operator: RoundTrip
 ) -> None:

@@ -5,6 +5,8 @@ import signal
 import socket
 from pathlib import Path
 
+import pytest
+
 from nfvportal.server.janitor import live_groups
 from nfvportal.server.locks import supervisor_pid
 from nfvportal.server.processes import fleet_count, web_lives
@@ -19,6 +21,7 @@ def groups_of(portal: WholePortal) -> set[int]:
     return set(portal.instance()["pids"].values())
 
 
+@pytest.mark.long
 def test_first_start_second_start_kill_and_ctrl_c(tmp_path: Path) -> None:
     with (
         portal_folder() as folder,

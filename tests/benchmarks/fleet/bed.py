@@ -201,7 +201,7 @@ class FleetBed(Operator):
         expected = 2 * self.size * round((end - first) / 60)
         with suppress(AssertionError):  # counting takes seconds of the portal's cores, so it comes last
             self.wait(self.is_current, "the summaries are stored")
-            wait_until(lambda: self.count(stored) == expected, "all summaries", every_s=15, within_s=90)
+            wait_until(lambda: self.count(stored) == expected, "all summaries", every_s=15)
         return expected - self.count(stored)
 
     def by_part(self, measure):

@@ -56,6 +56,7 @@ def check_credentials(service, writer):
     wait_until(is_fenced, "an outdated spec cannot restore the client")
 
 
+@pytest.mark.long
 def test_the_life_of_an_etcd_cluster(tmp_path):
     with deployed("etcd", tmp_path) as service:
         writer, addresses = service.connection("writer", prefix="app/"), service.addresses

@@ -345,6 +345,7 @@ def test_an_overloaded_portal_reports_unknown(count: int) -> None:
         assert_never_down(bed)
 
 
+@pytest.mark.long
 def test_a_frozen_or_killed_member_is_no_network_fault(count: int) -> None:
     with monitored(count) as bed:
         bed.register()

@@ -2,6 +2,8 @@
 
 import random
 
+import pytest
+
 from tests.bed.boxes import cable_box, enrol_box
 from tests.bed.faults import without_management
 from tests.bed.network import on
@@ -12,6 +14,7 @@ NAME, COUNT = "shop30", repetitions(4, long=50)
 
 
 @needs_suricata
+@pytest.mark.long
 def test_split_markers_are_blocked_with_and_without_the_portal(bed, operator):
     cable_box(NAME)
     on(f"{NAME}-client", "ip address add 10.1.0.11/24 dev eth0")

@@ -1,10 +1,12 @@
 """The page of a device whose agent answers."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.bed.pages import WatchedPage
 
 
+@pytest.mark.long
 def test_a_device_is_found_and_tells_what_it_does(admin_page: Page, watched: WatchedPage) -> None:
     watched.open("/devices/")
     admin_page.keyboard.press("/")

@@ -26,6 +26,7 @@ def running_job(admin_page: Page, watched: WatchedPage, portal: WholePortal) -> 
     return job["id"]
 
 
+@pytest.mark.long
 def test_job_appears_and_moves(admin_page: Page, running_job: str) -> None:
     row = admin_page.locator(f'[data-job="{running_job}"]')
     expect(row.locator(".state")).to_have_text("running")

@@ -57,6 +57,7 @@ def open_tab(page: Page, title: str) -> None:
     page.wait_for_load_state()
 
 
+@pytest.mark.long
 def test_cards_show_what_an_operator_needs(wan_page: Page) -> None:
     for link, capacity in (("fiber", "5.0 Mbit/s"), ("dsl", "2.0 Mbit/s"), ("lte", "1.0 Mbit/s")):
         expect(card(wan_page, link)).to_contain_text(capacity)
@@ -97,6 +98,7 @@ def test_a_card_is_lossy_while_its_link_loses_packets(wan_page: Page) -> None:
     assert states == ["degraded", "up", "lossy"]
 
 
+@pytest.mark.long
 def test_keyboard_only_fault_and_restore(browser: Browser, portal: WholePortal, lab: LabClient) -> None:
     with watched_page(browser, portal.url) as watched:
         page = watched.page

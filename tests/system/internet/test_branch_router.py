@@ -156,6 +156,7 @@ def test_a_tunnel_follows_a_new_public_address(operator):
         renumber("isp3", "up0", f"{PUBLIC['isp3']}/28", "198.51.100.49")
 
 
+@pytest.mark.long
 def test_a_branch_with_a_mistyped_bandwidth_stays_manageable(bed, operator):
     def is_shaped_to_bits():
         names = re.findall(r"nfvq\w+", run(*inside("b2-gw", "ip", "-brief", "link")))

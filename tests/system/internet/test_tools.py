@@ -42,6 +42,7 @@ def test_the_tools_answer(operator, tmp_path):
     assert read == [f"{HOSTS['hq']}\t8632\t45\t44"] * capture["result"]["packet_count"] != []
 
 
+@pytest.mark.long
 def test_a_denied_connection_its_rules_hits_and_its_static_host_are_recorded(operator):
     def is_logged():
         seen_as(TILL, SERVER, HOSTS["hq"], DENIED)

@@ -92,6 +92,7 @@ def test_traffic_takes_the_direct_path_while_it_works_and_nothing_would_inspect_
         exchange(*ends)
 
 
+@pytest.mark.long
 def test_nats_that_change_ports(bed, operator):
     def rebuilt(lyon, nice):
         operator.change("wan/gateway-routing", ROUTING, connects_branches=True, direct_tunnels="off")

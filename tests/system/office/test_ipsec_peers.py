@@ -73,6 +73,7 @@ def test_a_peer_is_closed_until_a_rule_names_it_and_survives_the_loss_of_a_line(
         exchange(*ends)
 
 
+@pytest.mark.long
 def test_the_page_and_the_alarm_explain_each_failure(operator, partner):
     def fails(cause, words):
         assert words in wait_tunnel(operator, state="down", cause=cause)["message"]

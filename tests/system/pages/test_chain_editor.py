@@ -180,6 +180,7 @@ def test_settings_are_checked_where_they_are_typed(board: Page) -> None:
     expect(mean).to_have_value("55")
 
 
+@pytest.mark.long
 def test_two_operators_get_the_merge_view(
     browser: Browser, portal: WholePortal, watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
 ) -> None:
@@ -260,6 +261,7 @@ def test_a_refused_merge_loses_nothing(
     expect(admin_page.locator("#editor")).to_have_attribute("data-dirty", "true")
 
 
+@pytest.mark.long
 def test_a_failed_save_and_a_reload_lose_nothing(
     watched: WatchedPage, admin_page: Page, chain: Callable[..., str]
 ) -> None:

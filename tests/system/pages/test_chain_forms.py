@@ -118,6 +118,7 @@ def saved_params(page: Page) -> dict[str, Any]:
     return call(page, "GET", "chains/one-nf/")["nfs"][0]["params"]
 
 
+@pytest.mark.long
 def test_every_type_that_runs_is_configured_without_json(page: Page, watched: WatchedPage) -> None:
     assert set(FORMS) == {slug for slug, one in shipped_types().items() if one.implementation}
     watched.open("/chains/new/")

@@ -40,6 +40,7 @@ def test_plans_are_made_sorted_and_filtered_without_losing_focus(
     expect(admin_page.locator("#failure")).to_contain_text("this chain has been deleted")
 
 
+@pytest.mark.long
 def test_save_and_apply_of_a_new_chain_ends_in_one_preview(watched: WatchedPage, admin_page: Page) -> None:
     """This portal has no server, so the preview gives that reason."""
     watched.open("/chains/new/?draw=monitor")

@@ -52,6 +52,7 @@ def test_the_field_follows_the_type(board: Page) -> None:
     expect(board.get_by_label("Parameters (JSON)")).to_be_hidden()
 
 
+@pytest.mark.long
 def test_suricata_has_a_form_from_its_schema(board: Page) -> None:
     rules = 'drop tcp any any -> any any (content:"<b>"; sid:1;)\n# a comment\n'
     board.locator('.palette-item[data-type="suricata_ips"]').get_by_role("button").click()

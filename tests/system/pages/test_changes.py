@@ -63,6 +63,7 @@ def add_rule(page, service):
     return row
 
 
+@pytest.mark.long
 def test_rules_survive_an_expired_session_and_another_users_edit(page):
     click(page, "Security", "Add rules")
     other = page.context.new_page()

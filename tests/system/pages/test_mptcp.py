@@ -141,6 +141,7 @@ def test_keyboard_alone_from_list_to_connection_and_its_direction(
     expect(page.locator("#picture")).to_contain_text("No data in this direction")
 
 
+@pytest.mark.long
 def test_the_live_filter_continues_in_the_history(read_capture: Page, watched: WatchedPage) -> None:
     page = read_capture
     token = page.locator("#connections .tokens").first.inner_text().split()[0]

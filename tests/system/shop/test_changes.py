@@ -65,6 +65,7 @@ def network(file_bed):
     ip("b1-guest", "address flush dev eth0 scope global")
 
 
+@pytest.mark.long
 def test_the_preview_names_exactly_the_connections_that_a_rule_ends(operator, network):
     servers = [(SHOP.internet, WEB), (SHOP.headquarters_host, HOSTS["hq"])] * 2
     with ExitStack() as stack:

@@ -4,6 +4,8 @@ import time
 import zipfile
 from functools import partial
 
+import pytest
+
 from tests.bed.internet import HOSTS, OTHER_BRANCH, SHOP, WEB
 from tests.bed.network import inside
 from tests.bed.processes import run
@@ -27,6 +29,7 @@ def tunnels():
     ]
 
 
+@pytest.mark.long
 def test_a_proxied_transfer_and_a_ping_continue(bed, operator):
     folder = bed.agent_folder("b2-gw")
     operator.change_pair("b2", has_tcp_proxy=True)

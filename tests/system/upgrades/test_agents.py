@@ -143,6 +143,7 @@ async def stored_gateway(installation, code):
 
 @pytest.mark.parametrize("release", WITH_SUMMARIES)
 @pytest.mark.usefixtures("recorded_time")
+@pytest.mark.long(unless=["2019441"])
 async def test_an_updated_agent_delivers_what_the_old_one_has_queued(upgraded):
     def spooled_minute():
         summaries_store()

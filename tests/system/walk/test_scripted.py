@@ -26,6 +26,7 @@ def assert_explanation_of_a_guest(walk):
     assert [step["stage"] for step in answer["reply_steps"][:2]] == ["arrival", "inspection"]
 
 
+@pytest.mark.long
 def test_a_host_cannot_become_the_ipv6_router(walk):
     with socket_at("b1a", socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as host:
         host.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)

@@ -14,7 +14,7 @@ from tests.system.walk.steps import draw_step
 @pytest.mark.parametrize(
     "path", sorted(Path(__file__).parent.glob("saved/*.jsonl")), ids=lambda path: path.stem
 )
-@pytest.mark.long(unless=["connections", "offices"])
+@pytest.mark.long(unless=["offices"])
 def test_a_saved_failure_stays_fixed(walk, path):
     for step in read_steps(path):
         assert not walk.take(step)

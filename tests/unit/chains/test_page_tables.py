@@ -108,6 +108,7 @@ def test_the_list_puts_problems_first_and_sorts_and_filters(viewer):
 
 
 @pytest.mark.parametrize("path", ["/chains/", "/chains/edge/?part=history", "/chains/edge/?part=alerts"])
+@pytest.mark.long(unless=["/chains/"])
 def test_queries_do_not_grow_with_rows(operator, path):
     edge = runnable("edge", ("monitor",))
     counts = []
@@ -136,6 +137,7 @@ def test_queries_do_not_grow_with_rows(operator, path):
         ({"count": 200, "lost": 4}, "packet loss 4 frames were lost"),
     ],
 )
+@pytest.mark.long(unless=["second0"])
 def test_the_status_line_says_whether_packets_come_out(viewer, second, expected):
     row = deployed(runnable("edge", ("monitor",), slo_p99_ms=50))
     measured(row, age_s=1)

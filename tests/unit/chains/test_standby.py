@@ -119,6 +119,7 @@ def test_a_separate_server_returns_packets_to_the_active_machine():
         ("open", "forward the traffic of lan0 unfiltered, because"),
     ],
 )
+@pytest.mark.long(unless=["closed"])
 def test_an_alarm_says_what_a_takeover_would_do(live, on_failure, effect):
     change_point(on_failure=on_failure)
     devices_answer()

@@ -384,7 +384,7 @@ def _may(role: str | None, rule: Rule) -> bool:
 
 
 @pytest.mark.parametrize("role", [None, "member", "viewer", "operator", "admin"])
-@pytest.mark.long(unless=["None", "member", "viewer", "operator"])
+@pytest.mark.long(unless=["None", "viewer", "operator"])
 def test_sessions(role: str | None, address: Address) -> None:
     client = _with_token_of_its_own(session_client(role))
 
@@ -460,7 +460,7 @@ def test_strangers(address: Address) -> None:
 @pytest.mark.parametrize(
     ("role", "can_write"), [("viewer", True), ("operator", True), ("admin", True), ("admin", False)]
 )
-@pytest.mark.long(unless=["viewer", "admin"])
+@pytest.mark.long(unless=["viewer", "False"])
 def test_tokens(role: str, can_write: bool, address: Address) -> None:
     def expected(path: str, method: str, rule: Rule) -> int:
         has_scope = can_write or method == "GET" or rule.is_question
@@ -486,6 +486,7 @@ def test_tokens_open_no_pages(address: Address) -> None:
     assert _answers(client, address, pages, lambda *_: 302) == {}
 
 
+@pytest.mark.long
 def test_users_who_were_locked_out_are_strangers(address: Address) -> None:
     client = session_client("admin")
     token = token_client("admin", can_write=True, name="locked")

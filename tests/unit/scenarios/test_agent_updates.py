@@ -87,6 +87,7 @@ def test_a_new_alarm_stops_the_later_stages(company, operator):
     assert len(outdated()) == 1
 
 
+@pytest.mark.long
 def test_an_earlier_stage_is_still_watched(company, operator):
     def effect(agent):
         order.append(agent)
@@ -110,6 +111,7 @@ def test_an_agent_that_keeps_restarting_stops_it(company, operator):
     assert f"The agent of {updated} keeps restarting" in ended(operator, job_id)["error"]
 
 
+@pytest.mark.long
 def test_earlier_faults_do_not_stop_it_even_if_described_differently(company, operator):
     for agent in company.agents.values():
         agent.error_of = lambda _, agent=agent: f"{agent.archive} has no nft"
@@ -119,6 +121,7 @@ def test_earlier_faults_do_not_stop_it_even_if_described_differently(company, op
     assert update(operator)["result"] == {"updated": 3}
 
 
+@pytest.mark.long
 def test_the_alarm_of_a_held_agent_does_not_stop_its_update(company, operator):
     for agent in company.agents.values():
         agent.version = "0.11.0"
@@ -128,6 +131,7 @@ def test_the_alarm_of_a_held_agent_does_not_stop_its_update(company, operator):
     operator.wait(lambda: not operator.alarms(), "the alarms close", step_s=30)
 
 
+@pytest.mark.long
 def test_a_device_that_goes_offline_before_its_stage_is_skipped(bed, operator):
     for site in ("north", "south"):
         operator.add_site(name=site)
@@ -147,6 +151,7 @@ def test_a_rejected_update_names_the_reason_at_once(company, operator):
     assert "rejected the update: no space" in operator.get(f"jobs/{job_id}")["error"]
 
 
+@pytest.mark.long
 def test_a_cancelled_update_starts_no_further_stage(company, operator):
     job_id = operator.start_job(URL)
     assert operator.start_job(URL) == job_id
@@ -167,6 +172,7 @@ def test_a_bad_update_reaches_only_the_standby_of_two_gateways(company, operator
     assert outdated() == {"hq-gw", "b1-gw", "b2-gw"}
 
 
+@pytest.mark.long
 def test_an_alarm_from_the_agents_own_restart_gets_time_to_close(company, operator):
     for name in ("hq-gw", "b2-gw"):
         company.agents[name].install(agent_sha256())

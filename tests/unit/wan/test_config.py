@@ -55,6 +55,7 @@ def test_the_example_configures_both_gateways(document):
         ([ONE, SIX], [(1, ONE, True), (2, SIX, True)]),
     ],
 )
+@pytest.mark.long(unless=["given0"])
 def test_subnets_keep_what_a_file_omits(document, given, expected):
     change = pair(virtual_subnets=given, **({"links": ["lyon-lte"]} if SIX in given else {}))
     apply(change)
@@ -98,6 +99,7 @@ def test_a_change_keeps_the_probe_key_and_the_history_of_links(document):
         ({"gateway_b": "hub-gw2"}, "gateway_b: hub-gw2 is a standby gateway"),
     ],
 )
+@pytest.mark.long(unless=["fields0"])
 def test_errors_name_the_field(document, fields, problem):
     assert rejected(pair(**fields)).startswith(problem)
 

@@ -111,6 +111,7 @@ def test_the_pair_shows_the_settings_of_its_branch(admin, lyon):
         ({"internet_access": "headquarters", "internet_fallback": True}, "local"),
     ],
 )
+@pytest.mark.long(unless=["fields0"])
 def test_what_went_through_the_headquarters_breaks_out_only_as_its_fallback(admin, lyon, fields, mode):
     path = f"site-pairs/{connect(admin).pk}"
     change(admin, path, **fields)
@@ -133,6 +134,7 @@ def test_one_declaration_reaches_each_interface(admin, lyon):
     assert "Answer ping from providers" in page_of(admin, "paris", ["wan"])
 
 
+@pytest.mark.long
 def test_a_further_pair_leaves_the_internet_settings_alone(admin, lyon):
     connect(admin)
     office_add(admin, "rome", 13)
@@ -173,6 +175,7 @@ def test_bandwidth_follows_between_an_uplink_and_its_links(admin, lyon):
     assert "carries the link" in change(admin, f"uplinks/{uplink('lyon-gw:wan2').pk}", 400, "delete")
 
 
+@pytest.mark.long
 def test_an_export_has_each_fact_once_and_rebuilds_both_sites(admin, lyon):
     connect(admin)
     document, before = config_export(), (tunnels(), router_of("paris-gw"))
@@ -253,6 +256,7 @@ def test_a_failed_line_of_the_headquarters_is_one_alarm_that_names_it(admin, lyo
     assert "The tunnels of 2 branches end at it." in Alarm.objects.get(kind="wan.uplink_down").words
 
 
+@pytest.mark.long
 def test_the_report_counts_a_line_of_the_headquarters_against_no_branch(admin, lyon):
     def failures():
         links = admin.get("/api/v1/wan/report/").json()["links"]
@@ -272,6 +276,7 @@ def test_the_report_counts_a_line_of_the_headquarters_against_no_branch(admin, l
     assert failures() == expected
 
 
+@pytest.mark.long
 def test_a_failed_line_of_a_branch_is_one_alarm_too(admin, lyon):
     connect(admin)
     report_links("lyon", lambda _: False)

@@ -64,6 +64,7 @@ def test_any_gateway_has_exceptions_of_its_own(hub, admin_client):
 @pytest.mark.parametrize(
     ("mode", "left"), [("local", "local"), ("off", "off"), ("headquarters", "off"), ("unmanaged", None)]
 )
+@pytest.mark.long(unless=["local"])
 def test_the_firewall_outlives_the_last_site_pair(hub, admin_client, mode, left):
     pair = change(add(hub, "lyon", "10.1.1.0/24"), internet_access=mode, internet_inbound=["tcp:2222"])
     before = firewall(pair.gateway_a)

@@ -185,6 +185,7 @@ def test_turning_usage_off_removes_the_records_and_keeps_no_new_ones(admin, host
     assert not DeniedConnection.objects.exists()
 
 
+@pytest.mark.long
 def test_hits_stay_with_a_rule_that_moves(admin, host):
     policy = admin.post(
         "/api/v1/wan/zone-policies/", {"name": "p", "rules": [RULE]}, "application/json"

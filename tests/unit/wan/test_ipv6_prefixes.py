@@ -132,6 +132,7 @@ def rules_apply(*rules):
         ("2001:db8:a::/56", "write network:NAME or zone:NAME"),
     ],
 )
+@pytest.mark.long(unless=["2001:db8:a::25"])
 def test_a_rule_that_names_a_delegated_address_is_refused_with_the_form_that_lasts(delegating, named, advice):
     add(delegating, "dhcp-reservations", **HOST, ipv6_suffix="::25")
     delegate("2001:db8:a::")

@@ -258,6 +258,7 @@ def test_a_status_is_up_only_after_the_gateway_has_reported_on_the_latest_settin
     assert "has not applied it yet" in states()[0][1]
 
 
+@pytest.mark.long
 def test_leases_can_be_reserved_and_reach_the_standby(admin):
     second = device_make("shop", "shop-gw2", "wan.gateway")
     Standby.objects.create(gateway=device(), device=second, addresses=["lan0=10.11.1.1/24"])
@@ -391,6 +392,7 @@ def test_findings_about_the_site_raise_an_alarm_while_they_last(admin, check, ki
 
 
 @pytest.mark.parametrize("mode", ["local", "headquarters"])
+@pytest.mark.long(unless=["local"])
 def test_a_udp_forward_at_the_headquarters_warns_of_local_break_out(admin, mode):
     WanSettings.objects.update(internet_access=mode)
     add(admin, "port-forwards", **CAMERA, via="headquarters", protocol="udp")

@@ -112,6 +112,7 @@ def test_the_headquarters_mode_needs_a_headquarters(admin):
     assert "has no headquarters" in change(admin, path, 400, internet_classes=["voice=headquarters"])
 
 
+@pytest.mark.long
 def test_no_page_speaks_of_a_pair(admin):
     add(admin, "port-forwards", gateway="paris-gw", name="web", ports="443", target="10.11.1.7")
     health_report(wan1="down", wan2="up")

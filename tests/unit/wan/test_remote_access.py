@@ -128,6 +128,7 @@ def test_rules_name_people_and_groups(admin, ann):
         ({"services": "tcp:443"}, "one address"),
     ],
 )
+@pytest.mark.long(unless=["values0"])
 def test_a_wrong_device_changes_nothing(admin, ann, values, words):
     before, form = config_export(), FormPage(admin, f"{BASE}devices/add/")
     assert words in form.send(**{"owner": "ann", "name": "laptop"} | values).errors

@@ -136,6 +136,7 @@ def test_a_schedule_needs_the_sites_time_zone_which_the_form_stores(admin):
     assert "only the denials apply" in page_of(admin, tabs=["security"])
 
 
+@pytest.mark.long
 def test_2000_rules_fit_the_form_and_those_that_never_match_are_named(admin):
     rules = [f"deny 10.11.{at // 250}.{at % 250} to internet tcp:25" for at in range(1999)]
     path = policy(admin, "allow network:lan to internet tcp", *rules)

@@ -53,6 +53,7 @@ def test_the_list_leads_to_the_branch_even_with_one_pair(viewer: Client, pair: S
 
 
 @pytest.mark.parametrize("role", ["viewer", "operator", "admin"])
+@pytest.mark.long(unless=["viewer"])
 def test_a_branch_has_eight_tabs_and_only_charts_load_plotly(pair: SitePair, role: str) -> None:
     client = session_client(role)
     assert [tab.name for tab, _ in client.get(tab_url(pair.gateway_a.site_id)).context["tabs"]] == list(TABS)

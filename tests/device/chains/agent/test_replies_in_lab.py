@@ -81,6 +81,7 @@ def test_who_sends_learns_of_a_smaller_link_beyond_the_chain(lab: Rack) -> None:
     lab.install([])
 
 
+@pytest.mark.long
 def test_hosts_may_leave_cutting_and_checksums_to_their_interfaces(lab: Rack) -> None:
     """As containers and virtual machines do: up to 64 kB come as one frame without a checksum. 100 MB each way."""
     chain = chain_of(NAT, FIREWALL, ("kernel", "nftables", {"ruleset": RULES}), name="foreign")
@@ -102,6 +103,7 @@ def test_hosts_may_leave_cutting_and_checksums_to_their_interfaces(lab: Rack) ->
         offloads("offloads_off")
 
 
+@pytest.mark.long
 def test_frames_that_no_server_takes_are_counted_and_pass_where_there_is_no_chain(lab: Rack) -> None:
     ends = {"dc-generator": ["lan0"], "dc-classifier": ["ingress", "egress"], "dc-sink": ["lan0"]}
     for node, interfaces in ends.items():

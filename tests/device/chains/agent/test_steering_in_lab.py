@@ -72,6 +72,7 @@ def pass_by(lab: Rack, rate_pps: float = RATE_PPS, **spec: str) -> tuple[str, in
 
 
 @pytest.mark.parametrize("name", [BridgeMdb.name])
+@pytest.mark.long
 def test_every_driver_copies_for_the_members_only(lab: Rack, name: str) -> None:
     state = lab.apply("dc-switch", "chains.switch", {"groups": {}})
     if state["probed"][name] != "ok":

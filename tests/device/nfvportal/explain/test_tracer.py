@@ -7,6 +7,8 @@ from pathlib import Path
 from random import Random
 from unittest import mock
 
+import pytest
+
 from nfvportal.datapath.linux import nft_listing
 from nfvportal.datapath.linux.commands import run_command
 from nfvportal.datapath.linux.nftables import nft
@@ -95,6 +97,7 @@ def random_ruleset(rng):
 
 
 @in_namespace
+@pytest.mark.long
 def test_random_rules_do_what_the_trace_says():
     add_router()
     rng, outcomes = Random(49), set()

@@ -173,6 +173,7 @@ def _is_settled(site):
     return has_providers and is_at_home and all(each["is_up"] for each in report["tunnels"])
 
 
+@pytest.mark.long
 def test_the_kernel_state_returns_after_every_disturbance():
     chance = random.Random(SEED)
     names = list(DISTURBANCES) * repetitions(1, long=5)

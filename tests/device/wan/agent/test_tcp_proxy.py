@@ -169,6 +169,7 @@ def test_a_gateway_speaks_for_the_hosts_of_its_site_only(proxied: Branch) -> Non
     assert_nothing_is_left(proxied)
 
 
+@pytest.mark.long
 def test_what_is_carried_goes_on_when_the_proxy_is_switched_off(
     proxied: Branch, threads: ThreadPoolExecutor
 ) -> None:

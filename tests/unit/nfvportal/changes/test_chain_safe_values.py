@@ -226,6 +226,7 @@ def test_a_live_cipher_stays_until_a_user_removes_it(admin, settings):
         (firewall({"action": "allow", "src": "network:lan"}, {"action": "deny"}, default="allow"), {}, True),
     ],
 )
+@pytest.mark.long(unless=["nf0"])
 def test_all_networks_are_inspected_unless_a_chain_would_cut_one_off(admin, nf, match, is_cut_off):
     attach(covers_all_networks=False)
     deployed(store("edge", nf, match=match))

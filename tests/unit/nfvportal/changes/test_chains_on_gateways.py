@@ -79,6 +79,7 @@ def test_a_gateways_ports_are_routed_by_default_and_never_bridged(admin, gateway
 @pytest.mark.parametrize(
     "first", [{"chains.attachment_points": [SPARE]}, {"chains.appliances": [SPARE | {"name": "wall"}]}]
 )
+@pytest.mark.long(unless=["first0"])
 def test_an_exclusive_port_takes_no_network_or_uplink(gateway, first):
     apply(first | {"interfaces": [{"device": GATEWAY, "name": "eth9"}]})
     link, (pair,) = exported("links")[0] | {"a": f"{GATEWAY}:eth9"}, exported("wan.site_pairs")
@@ -114,6 +115,7 @@ def test_an_earlier_releases_file_with_a_bridge_loads_as_routed(gateway):
     ("rules", "blocked"),
     [(["deny 10.11.1.7 to any"], []), (["deny site:shop to internet"], []), ([], ["10.11.1.7"])],
 )
+@pytest.mark.long(unless=["rules0"])
 def test_a_nat_and_a_denial_that_it_would_hide_exclude_each_other(attached, rules, blocked):
     def deny(rules, blocked):
         settings = {"gateway": GATEWAY, "zone_policy": "shop", "blocked_hosts": blocked}
@@ -201,6 +203,7 @@ def literals(attached):
     )
 
 
+@pytest.mark.long
 def test_a_page_carries_addresses_along(admin, literals):
     page = network_page(admin).send(address="10.11.2.1/24")
     assert ("offline until they renew" in page.text, "refers to" in page.text) == (True, False)
@@ -245,6 +248,7 @@ def test_an_address_keeps_its_place(old, new, literal, moved):
     assert str(change.moved(ip_network(literal))) == moved
 
 
+@pytest.mark.long
 def test_a_sites_past_has_its_chains_for_those_who_may_see_chains(admin, attached):
     deployed(runnable("edge", ("firewall",), attachment=GATEWAY))
     params = {"default": "allow", "rules": [{"action": "deny", "proto": "tcp"}]}

@@ -69,6 +69,7 @@ def test_a_headquarters_covers_its_branches_but_no_default_route():
     assert added("hq-gw") == {"2001:db8:1::/64", "198.18.0.0/24"}
 
 
+@pytest.mark.long
 def test_a_separate_server_follows_too():
     attach(GATEWAY, ["chains.classifier"])
     gateway = Device.objects.get(name=GATEWAY)

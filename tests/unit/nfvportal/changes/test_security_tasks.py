@@ -46,6 +46,7 @@ def gateway(admin):
     return online_gateway()
 
 
+@pytest.mark.long
 def test_a_gateway_without_chains_gets_all_it_needs_and_a_revert_removes_it(admin):
     before = [exported(name) for name in ("devices", "chains.attachment_points", "chains.chains")]
     page = FormPage(admin, BLOCK).save(
@@ -71,6 +72,7 @@ def test_a_gateway_without_chains_gets_all_it_needs_and_a_revert_removes_it(admi
     assert [exported(name) for name in ("devices", "chains.attachment_points", "chains.chains")] == before
 
 
+@pytest.mark.long
 def test_a_wider_chain_is_extended_for_these_networks_only_and_before_its_nat(admin):
     attach()
     live("edge", FIREWALL, NAT)
@@ -106,6 +108,7 @@ def test_narrower_chains_stay_as_they_are(admin):
     assert (after.pop("shop-web-filter")["match"], after) == ({}, before)
 
 
+@pytest.mark.long
 def test_an_ips_that_the_traffic_passes_gets_the_settings_and_no_copy(admin):
     attach()
     live("edge", FIREWALL, IPS)
@@ -135,6 +138,7 @@ def test_an_ips_that_the_traffic_passes_gets_the_settings_and_no_copy(admin):
         ),
     ],
 )
+@pytest.mark.long(unless=["nfs0"])
 def test_no_network_passes_two_copies_after_an_ips_is_turned_on_for_all(admin, nfs, match, expected):
     attach()
     live("old", *nfs, match=match)
@@ -239,6 +243,7 @@ def test_unapplied_edits_stop_a_task(admin):
     assert "saved changes that are not live" in page.send(websites="games.test").errors
 
 
+@pytest.mark.long
 def test_one_log_has_the_drops_of_zones_and_chains_by_host_name(admin, gateway):
     attach()
     row, now = live("edge", FIREWALL), timezone.now()
@@ -281,6 +286,7 @@ def test_one_log_has_the_drops_of_zones_and_chains_by_host_name(admin, gateway):
     assert "Drops are logged only while usage is recorded." in tab(admin)
 
 
+@pytest.mark.long
 def test_a_website_is_unblocked_after_later_changes(admin):
     FormPage(admin, BLOCK).save(websites="games.test video.test")
     block = ChangeSet.objects.latest("pk")

@@ -80,6 +80,7 @@ def fix(admin):
     assert not undecided_alarms().exists()
 
 
+@pytest.mark.long
 def test_a_skipped_web_filter_applies_again():
     live("web", FILTER, priority=-1)
     live("count", MONITOR, **GUESTS)
@@ -112,6 +113,7 @@ def test_the_upgrade_can_be_reverted(admin):
 
 
 @pytest.mark.parametrize("firewalls", [(), (FIREWALL,)])
+@pytest.mark.long(unless=["firewalls0"])
 def test_a_chain_keeps_its_own_nat(admin, monkeypatch, firewalls):
     with monkeypatch.context() as earlier_release:
         earlier_release.setattr(deployments, "translations_check", lambda plan: None)

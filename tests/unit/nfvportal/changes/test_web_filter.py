@@ -104,6 +104,7 @@ def test_lines_over_rest_work_or_are_refused(admin, lines, expected):
     assert spec("wan.gateway")["lan"]["filters"][0]["blocked"] == (expected or lines)
 
 
+@pytest.mark.long
 def test_a_long_paste_and_a_public_list_become_lists_that_specs_only_name(admin):
     FormPage(admin, BLOCK).save(
         websites="\n".join(f"s{number}.test" for number in range(21_000)), lists=["malware"]
@@ -138,6 +139,7 @@ def test_a_long_paste_and_a_public_list_become_lists_that_specs_only_name(admin)
         ({}, {"match": {"dst": "192.0.2.0/24"}}, None),
     ],
 )
+@pytest.mark.long(unless=["given0"])
 def test_the_resolver_filters_the_networks_that_a_filter_covers_whole(given, fields, allowed):
     attach()
     live("web", with_params(lists=["ads"], **given), **fields)
@@ -145,6 +147,7 @@ def test_the_resolver_filters_the_networks_that_a_filter_covers_whole(given, fie
     assert (found and {name: each for name, each in found.items() if name != "lan"}) == allowed
 
 
+@pytest.mark.long
 def test_the_log_names_website_list_and_entry_and_leads_to_an_exception(admin, gateway):
     attach()
     row = live("web", with_params(lists=["ads"]))
@@ -175,6 +178,7 @@ def test_the_log_names_website_list_and_entry_and_leads_to_an_exception(admin, g
     assert spec("chains.server")["nfs"][-1]["params"]["allowed"] == ["x.ads.test in 10.77.0.0/24"]
 
 
+@pytest.mark.long
 def test_a_name_below_a_blocked_domain_is_unblocked_and_blocked_again(admin):
     attach()
     live("web", with_params(blocked=["0.0.0.0 games.test video.test # typed"]))
@@ -188,6 +192,7 @@ def test_a_name_below_a_blocked_domain_is_unblocked_and_blocked_again(admin):
     assert params("web")["allowed"] == []
 
 
+@pytest.mark.long
 def test_the_tab_changes_and_turns_off_what_it_turned_on(admin):
     sections = ("devices", "chains.attachment_points", "chains.chains")
     before = list(map(exported, sections))
@@ -213,6 +218,7 @@ def test_the_tab_changes_and_turns_off_what_it_turned_on(admin):
     assert list(map(exported, sections)) == running
 
 
+@pytest.mark.long
 def test_an_ips_is_made_less_strict_and_then_removed_from_a_shared_chain(admin):
     attach()
     live("edge", FIREWALL)
@@ -230,6 +236,7 @@ def test_an_ips_is_made_less_strict_and_then_removed_from_a_shared_chain(admin):
     assert functions("edge") == [("firewall", None)]
 
 
+@pytest.mark.long
 def test_an_empty_rule_set_holds_up_no_website_block(admin):
     attach()
     FormPage(admin, PREVENT).save()

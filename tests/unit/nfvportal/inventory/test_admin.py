@@ -104,6 +104,7 @@ def test_forms_open_and_history_is_closed(client: Client) -> None:
 
 
 @pytest.mark.parametrize("model", [Event, Job, DesiredState, MapEpoch])
+@pytest.mark.long(unless=["Event"])
 def test_history_is_read_only(model: Any, client: Client) -> None:
     path = f"/admin/{model._meta.app_label}/{model._meta.model_name}/"
     row = model.objects.first()

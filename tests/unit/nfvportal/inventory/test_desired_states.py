@@ -232,6 +232,7 @@ def wanted(device: Device) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("seed", range(examples(25)))
+@pytest.mark.long(unless=["0"])
 def test_any_history_ends_with_what_the_database_says(seed: int) -> None:
     """Rows change in any order, computations and connections come when they like, devices go and come back."""
     rng = Random(seed)

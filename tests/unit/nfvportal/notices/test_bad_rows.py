@@ -94,6 +94,7 @@ def test_old_names_of_time_zones_need_no_system_package(without_system_zones, ad
         ({"kinds": 7}, "not a list of names"),
     ],
 )
+@pytest.mark.long(unless=["fields0"])
 def test_a_bad_window_is_ignored_with_an_alarm(admin, fields, cause):
     (bad := window(**fields)).save()
     recipient_make()

@@ -153,6 +153,7 @@ def test_a_bridged_firewall_works_as_if_cabled_and_through_changes(tmp_path, is_
 
 
 @with_tool("nft")
+@pytest.mark.long
 def test_another_instance_takes_over_and_then_the_failure_policy(tmp_path):
     with running_box(tmp_path, is_router=False) as box, ExitStack() as faults:
         one, two = Machine("one"), Machine("two")

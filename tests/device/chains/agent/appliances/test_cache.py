@@ -37,6 +37,7 @@ CACHE = shipped_manifests()["nginx_cache"]
 
 @pytest.mark.parametrize("is_router", [False, True], ids=["transparent", "routed"])
 @with_tool("nginx")
+@pytest.mark.long(unless=["transparent"])
 def test_the_caching_proxy_serves_the_second_request_itself(tmp_path, is_router):
     with running_box(tmp_path, is_router=is_router) as box:
         requests = serve(box.server, 80, 81)
@@ -132,6 +133,7 @@ def ask(path, method="GET", body=None, **headers):
 
 
 @with_tool("nginx")
+@pytest.mark.long
 def test_what_works_without_the_cache_works_with_it(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         is_over = threading.Event()

@@ -107,6 +107,7 @@ def alerts(found):
 
 
 @with_tool("suricata")
+@pytest.mark.long
 def test_suricata_gets_the_segments_of_long_frames(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(program_chain(suricata_ips={"rules": RULES}))
@@ -128,6 +129,7 @@ def test_suricata_gets_the_segments_of_long_frames(tmp_path):
 
 @needs_bpf
 @with_tool("suricata")
+@pytest.mark.long
 def test_released_flows_equal_a_suricata_that_bypasses_them(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         params = {"rules": RULES, "releases_flows": True, "stream_depth_kb": 200}

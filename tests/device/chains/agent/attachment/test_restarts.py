@@ -47,6 +47,7 @@ def connect(box, stack):
 
 @needs_suricata
 @in_namespace
+@pytest.mark.long
 def test_waiting_clients_get_their_data_after_each_kind_of_restart(tmp_path):
     def check_traffic(text):
         server.sendall(text.encode())
@@ -168,6 +169,7 @@ def test_nothing_is_orphaned_after_a_crash(tmp_path, monkeypatch):
 
 
 @in_namespace
+@pytest.mark.long
 def test_tshark_reads_the_bytes_of_both_directions_from_ipfix(tmp_path):
     with running_box(tmp_path, is_router=True) as box, ExitStack() as stack:
         collector = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM))

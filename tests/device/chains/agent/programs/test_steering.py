@@ -9,6 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from apps.chains.engine.hybrid import Copy, Nf, Parallel, Series
 from apps.chains.engine.packets.frame_builder import build_frame
 from apps.chains.engine.packets.protocols import UDP
@@ -166,6 +168,7 @@ def check_fault(box, wire, rng, pid, fault):
 
 @needs_bpf
 @with_tool("suricata")
+@pytest.mark.long
 def test_the_kernels_path_gives_the_sequential_chains_output(tmp_path):
     with running_box(tmp_path, is_router=False) as box:
         box.deploy(CHAIN, root=HYBRID)

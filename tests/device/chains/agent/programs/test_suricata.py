@@ -92,6 +92,7 @@ def test_the_ids_alerts_once_and_never_drops(folder: Path) -> None:
 
 
 @with_tool("suricata")
+@pytest.mark.long
 def test_an_ids_that_hangs_is_restarted() -> None:
     supervisor.UNSEEN_MAX = 40
     bed = Bed("suricata_ids", {"rules": rule("MARKER", 1)})

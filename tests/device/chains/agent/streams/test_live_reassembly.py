@@ -81,6 +81,7 @@ def check_captures(box, engine, mode):
 
 @pytest.mark.parametrize("engine", ENGINES)
 @in_namespace
+@pytest.mark.long(unless=["in"])
 def test_a_split_marker_is_blocked_only_with_the_option_and_clean_connections_pass(tmp_path, engine):
     with running_box(tmp_path, is_router=True) as box:
         box.deploy(chain_with(engine + "ips", is_mptcp_aware=False))
