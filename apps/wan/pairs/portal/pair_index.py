@@ -6,7 +6,7 @@ The database picks out the pairs that are plainly up, which are nearly all. Each
 from collections import Counter
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from django.db import connection
 from django.db.models import QuerySet
@@ -69,7 +69,7 @@ def entry_of(line: PairLine) -> PairEntry:
 def pair_entries(pairs: QuerySet[SitePair], now_s: float) -> list[PairEntry]:
     """Return the entries of some pairs, worst first, in a constant number of queries."""
     standbys = Standby.objects.select_related("gateway", "device")
-    values = {
+    values: dict[str, Any] = {
         "fresh_after": datetime.fromtimestamp(now_s, UTC) - FRESH,
         "loss_ratio": LOSS_RATIO,
         "replaced": [each.gateway_id for each in standbys if each.at_work != each.gateway],
