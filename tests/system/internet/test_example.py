@@ -1,7 +1,5 @@
 """The scenario that ``CONTRIBUTING.md`` shows."""
 
-import pytest
-
 from tests.bed.internet import PUBLIC, WEB
 from tests.bed.network import Host
 from tests.bed.traffic import seen_as
@@ -12,7 +10,6 @@ def public_address():
     return seen_as(Host("b1-host"), Host("web"), WEB)
 
 
-@pytest.mark.long
 def test_break_out_can_be_disabled(operator):
     wait_until(lambda: public_address() in PUBLIC.values(), "the host has Internet access")
     operator.change_pair("b1", internet_access="off")
