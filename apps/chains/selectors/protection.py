@@ -9,7 +9,7 @@ from apps.chains.engine.analysis.overlap import Rewriting, Rule
 from apps.chains.engine.analysis.stack import Stack
 from apps.chains.engine.nfs.web_policy import EVERY_NAME
 from apps.chains.formats.websites import URL_FILTER, Allowed, allowed_of
-from apps.chains.models import Deployment
+from apps.chains.models import Deployment, DeploymentStatus
 from apps.chains.resolver_traffic import resolver_obstacles
 from apps.chains.selectors import implementations_by_type
 from apps.chains.selectors.rule_sets import awaited_rule_sets
@@ -36,7 +36,8 @@ class Protection:
 
 def protection_of(classifier: Device) -> Iterator[Protection]:
     """Yield an entry for each named network; none if no chain is live."""
-    live = Deployment.objects.filter(is_active=True, device_ids__classifier=classifier.pk)
+    active = Deployment.objects.filter(is_active=True, device_ids__classifier=classifier.pk)
+    live = active.exclude(status=DeploymentStatus.APPLYING)
     plans = {row.plan.chain.name: row.plan for row in live.select_related("plan__chain__managed")}
     if not plans:
         return

@@ -8,7 +8,7 @@ from django.template.defaultfilters import pluralize
 from django.utils.html import format_html
 from django.utils.text import capfirst
 
-from apps.chains.models import Chain, Deployment, LatencySample, Plan
+from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample, Plan
 from apps.chains.selectors.live import ChainNow, chains_now
 from apps.chains.selectors.words import STATUS_BADGES, latency_text, target_text
 from nfvportal.plugins.overview import Cell, State
@@ -58,7 +58,8 @@ def status_cell(status: Verdict) -> Cell:
 def verdict_of(now: ChainNow, *, is_planned: bool) -> Verdict:
     """Return the status of one chain."""
     deployment, sample = now.deployment, now.fresh
-    if deployment is None or not deployment.is_active:
+    # A deployment is active from the order to switch, and live once the classifier has confirmed it.
+    if deployment is None or not deployment.is_active or deployment.status == DeploymentStatus.APPLYING:
         return _not_live(deployment, is_planned=is_planned)
     if now.alarms and (kind := KINDS[now.alarms[0].kind]).severity == "critical":
         return Verdict("down", Badge("failed", kind.title.lower()), now.alarms[0].words)

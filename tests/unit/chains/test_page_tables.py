@@ -165,6 +165,14 @@ def test_the_status_line_follows_a_chain_from_draft_to_stale(viewer):
     assert "instances 2, 3 drain until open connections end" in line()
 
 
+def test_a_chain_is_not_live_before_its_classifier_has_switched(viewer):
+    row = deployed(runnable("edge", ("monitor",)))
+    row.chain.deployments.update(status="applying")
+    assert text_of(viewer.get("/chains/edge/?part=verdict").text).startswith(
+        "applying Deployment in progress."
+    )
+
+
 def test_counters_show_hops_histograms_and_what_the_kernel_carries(viewer):
     row = deployed(runnable("edge", ("monitor",)))
     measured(row, offloaded=1500, offloaded_flows=2, processed=10, kernel_stages=1, replies_sent=3)

@@ -5,7 +5,15 @@ import re
 import pytest
 from django.utils import timezone
 
-from apps.chains.models import AttachmentPoint, Chain, ChainDrop, DeploymentRequest, RuleSet, ServerReport
+from apps.chains.models import (
+    AttachmentPoint,
+    Chain,
+    ChainDrop,
+    Deployment,
+    DeploymentRequest,
+    RuleSet,
+    ServerReport,
+)
 from apps.chains.selectors.protection import protection_of
 from apps.chains.selectors.readiness import missing_preparation
 from apps.chains.services.telemetry import server_samples_ingest
@@ -181,6 +189,8 @@ def test_the_tab_shows_what_each_network_passes(admin):
         "phones not inspected",
     ):
         assert shown in text
+    Deployment.objects.update(status="applying")
+    assert "Protection by network" not in tab(admin), "the gateway has not confirmed the chains yet"
 
 
 def test_a_missing_suricata_is_installed_or_named(admin):
