@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 from django.db import connection
+from django.db.models import F
 from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
@@ -12,7 +13,8 @@ from apps.wan.pairs.portal.services import pair_delete
 from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import Device, Interface
+from nfvportal.portal.inventory.desired_states import marked_reconcile
+from nfvportal.portal.inventory.models import DesiredState, Device, DeviceMark, Interface
 from tests.support.demo import failed_event, restored_event
 from tests.unit.wan.branches import branches_make, headquarters_make
 from tests.unit.wan.link_reports import _agent_connects, _lasting, _measure, _say
@@ -64,12 +66,19 @@ def test_ends_that_do_not_hear_each_other_are_cut_off_or_failover_is_off(pair: S
     assert _lasting() == {}
 
 
-def test_gateway_whose_peer_has_never_joined_raises_no_alarm(pair: SitePair) -> None:
+def test_gateway_whose_peer_has_never_joined_or_awaits_its_configuration_raises_no_alarm(
+    pair: SitePair,
+) -> None:
     Device.objects.filter(name="gw-b").update(status="online")
     _say("unknown", direction="rx")
     LinkState.objects.filter(device__name="gw-a").delete()
     assert _lasting() == {}
     Device.objects.update(status="online")
+    DeviceMark.objects.create(device_id=pair.gateway_a_id)
+    assert _lasting() == {}, "its configuration is not computed yet"
+    marked_reconcile()
+    assert _lasting() == {}, "nor applied"
+    DesiredState.objects.update(applied_revision=F("revision"))
     assert _lasting() == {"wan.site_cut_off": "branch-hq"}
 
 

@@ -33,7 +33,7 @@ from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.alarms.services import AlarmReport, alarms_update
 from nfvportal.portal.events.bulk_reactions import is_storm
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.inventory.models import Interface
+from nfvportal.portal.inventory.models import DesiredState, DeviceMark, DeviceStatus, Interface
 from nfvportal.portal.jobs.each import for_each
 
 # Probes alone are more than this on a link that carries them; what arrives although nobody hears it was dropped later.
@@ -79,6 +79,7 @@ class Surroundings:
     """What is read once for many site pairs. ``tested_links`` have had a failover test.
 
     ``failed_lines`` are the uplinks of headquarters that have an alarm of their own.
+    ``unconfigured`` gateways are online, and still wait for a configuration.
     """
 
     interfaces: Mapping[int, Sequence[Interface]]
@@ -89,6 +90,7 @@ class Surroundings:
     poor_links: Mapping[int, float]
     silent_peers: SilentPeers
     failed_lines: Collection[int]
+    unconfigured: Collection[int]
 
 
 def alarms_compare(pairs: Iterable[SitePair], *, read_at: datetime, checks_settings: bool) -> None:
@@ -168,7 +170,17 @@ def _surroundings(pairs: Collection[SitePair]) -> Surroundings:
         poor_links([row.pk for pair in pairs for row in pair.links.all()]),
         silent_peers(unprobed),
         _failed_lines(pairs),
+        _unconfigured(unprobed),
     )
+
+
+def _unconfigured(pairs: Iterable[SitePair]) -> set[int]:
+    gateways = [each for pair in pairs for each in (pair.gateway_a, pair.gateway_b)]
+    online = {each.pk for each in gateways if each.status == DeviceStatus.ONLINE}
+    states = DesiredState.objects.filter(device__in=online, role="wan.gateway", problem="")
+    marks = DeviceMark.objects.filter(device_id__in=online)
+    unanswered = states.exclude(applied_revision=F("revision"))
+    return {*marks.values_list("device_id", flat=True), *unanswered.values_list("device_id", flat=True)}
 
 
 def _failed_lines(pairs: Iterable[SitePair]) -> set[int]:
@@ -221,9 +233,9 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
     states = {row: worst_state(row.states.all()) for row in pair.links.all()}
     is_unprobed = all(state is None or state.state == "unknown" for state in states.values())
     reporting = {state.device_id for row in states for state in row.states.all()}
-    gateways = (pair.gateway_a, pair.gateway_b)
-    if is_unprobed and any(one.status == "unknown" and one.pk not in reporting for one in gateways):
-        return  # a new branch, whose gateway has not joined yet, wakes nobody
+    silent = [one for one in (pair.gateway_a, pair.gateway_b) if one.pk not in reporting]
+    if is_unprobed and any(one.status == "unknown" or one.pk in around.unconfigured for one in silent):
+        return  # a new branch wakes nobody until its gateways have joined and have their configuration
     if checks_settings and (problem := pair_problem(pair)):
         words = f"{problem}. The gateways keep their previous configuration."
         yield Cause("wan.pair_incomplete", key, pair.name, words)
