@@ -45,6 +45,7 @@ BATCH_FROM: Final = 20
 BATCH_SIZE: Final = 100
 # A large spec is not computed again for a time that grows with its size, so that changes add up.
 LARGE_SPEC_BYTES, REST_BYTES_PER_S = 200_000, 50_000
+EDITED_FOR_S: Final = 60
 RoleState = tuple[str, int, Spec | None]  # role, revision and spec
 KnownSpecs = dict[tuple[int, str], Spec | None]  # by device id and role
 
@@ -61,7 +62,8 @@ def _marks_write(device_ids: list[int]) -> None:
         DeviceMark.objects.bulk_create([DeviceMark(device_id=pk) for pk in marked])
         if recorder := current_recorder():
             recorder.device_ids.update(marked)
-        transaction.on_commit(lambda: _ask(marked), robust=True)
+        is_edit = bool(recorder and recorder.is_listed)
+        transaction.on_commit(lambda: _ask(marked, is_edit=is_edit), robust=True)
 
 
 def roles_mark(*roles: str) -> None:
@@ -79,8 +81,10 @@ def device_announce(*device_ids: int) -> None:
         transaction.on_commit(lambda: publish("devices", "device_changed", data), robust=True)
 
 
-def _ask(device_ids: list[int]) -> None:
+def _ask(device_ids: list[int], *, is_edit: bool) -> None:
     try:
+        if is_edit and len(device_ids) <= BATCH_SIZE:
+            cache.set_many({f"edited:{pk}": True for pk in device_ids}, EDITED_FOR_S)
         app.send_task("inventory.reconcile", kwargs={"device_ids": device_ids}, queue="control", retry=False)
     except Exception as error:  # the broker's client raises errors of several libraries
         logger.warning(
@@ -136,10 +140,13 @@ def _large_reconcile(sizes: Mapping[int, int], until_s: float) -> int:
     """Compute the devices with large specs that have rested, longest waiting first; return how many.
 
     During a backlog, all share one rest. A few headquarters would otherwise take all the time from their branches.
+    One that a user has just edited does not wait for its turn, because the edit may revoke access.
     """
     marks = DeviceMark.objects.filter(device_id__in=sizes).values("device_id").annotate(oldest=Min("pk"))
-    count, is_shared = 0, has_backlog()
-    for pk in marks.order_by("oldest").values_list("device_id", flat=True):
+    waiting = marks.order_by("oldest").values_list("device_id", flat=True)
+    count, is_crowded, edited = 0, has_backlog(), {pk for pk in sizes if f"edited:{pk}" in cache}
+    for pk in sorted(waiting, key=lambda pk: pk not in edited):
+        is_shared = is_crowded and pk not in edited
         if cache.add(f"computed:{'any' if is_shared else pk}", True, sizes[pk] // REST_BYTES_PER_S):
             count += _each([pk], only_marked=True)
             if time.monotonic() >= until_s:

@@ -36,10 +36,11 @@ from nfvportal.agent.outbox import Outbox
 from nfvportal.common import wire
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.alarms.services import alarm_report
+from nfvportal.portal.audit.journal import journal
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.events.bulk_reactions import STORM_KEY, storm_note
 from nfvportal.portal.events.models import Event
-from nfvportal.portal.fleet.tasks import reconcile_all
+from nfvportal.portal.fleet import tasks as fleet_tasks
 from nfvportal.portal.inventory import bulk, desired_states
 from nfvportal.portal.inventory.desired_states import marked_reconcile
 from nfvportal.portal.inventory.enrolment import enrolment_find
@@ -401,7 +402,49 @@ def test_branches_get_their_configuration_before_large_headquarters_and_in_spite
     assert [marked_reconcile(budget_s=0) for _ in range(2)] == [3, 2]
     assert set(marked.all()) & set(hub_ids) == set(hub_ids[1:]), "only the one that has waited longest"
     cache.delete(STORM_KEY)
-    assert reconcile_all() == 0, "the periodic computation of all waits too"
+    assert fleet_tasks.reconcile_all() == 0, "the periodic computation of all waits too"
     marked_reconcile(budget_s=600)
     assert not marked.exists()
     cache.clear()
+
+
+@pytest.fixture
+def backlog(hubs, monkeypatch):
+    """Eight branches and their large headquarters are marked, and a run computes two."""
+    add(range(1, 9))
+    marked_reconcile()
+    DesiredState.objects.filter(device__name__startswith="hq").update(size_bytes=10**7)
+    for module, name in (
+        (desired_states, "BATCH_FROM"),
+        (desired_states, "BATCH_SIZE"),
+        (fleet_tasks, "BATCH_FROM"),
+    ):
+        monkeypatch.setattr(module, name, 2)
+    monkeypatch.setattr(fleet_tasks, "RECONCILE_BUDGET_S", 0)
+    sent = []
+    monkeypatch.setattr(fleet_tasks.app, "send_task", lambda name, **_: sent.append(name))
+    DeviceMark.objects.bulk_create(DeviceMark(device_id=each.pk) for each in Device.objects.order_by("pk"))
+    cache.clear()
+    yield sent
+    cache.clear()
+
+
+def test_a_backlog_is_worked_off_without_pauses(backlog):
+    runs = 0
+    while runs <= len(backlog):
+        fleet_tasks.reconcile()
+        runs += 1
+    assert runs >= 3
+    assert not desired_states.has_backlog()
+
+
+def test_an_edited_headquarters_does_not_wait_for_its_turn(
+    backlog, admin_user, django_capture_on_commit_callbacks
+):
+    hub = Device.objects.filter(name__startswith="hq").latest("pk")
+    marked_reconcile(budget_s=0)
+    assert DeviceMark.objects.filter(device_id=hub.pk).exists()
+    with django_capture_on_commit_callbacks(execute=True), journal(admin_user):
+        desired_states.devices_mark([hub.pk])
+    marked_reconcile(budget_s=0)
+    assert not DeviceMark.objects.filter(device_id=hub.pk).exists()
