@@ -12,7 +12,7 @@ from django.utils import timezone
 
 from apps.chains.coverage import coverage_of
 from apps.chains.events import ChainRow
-from apps.chains.models import Chain, Deployment, LatencySample, NfType
+from apps.chains.models import Chain, Deployment, DeploymentStatus, LatencySample, NfType
 from apps.chains.selectors import chain_list, chain_rows
 from apps.chains.selectors.devices import devices_with_role
 from apps.chains.selectors.verdicts import Verdict, chain_verdicts, status_cell
@@ -35,6 +35,8 @@ def tile() -> Tile:
     """Return the state of all chains."""
     chains = list(chain_list().filter(deployments__is_active=True))
     live = chain_rows(chains)
+    # A deployment is active from the order to switch, and live once the classifier has confirmed it.
+    confirmed = Deployment.objects.filter(is_installed=True, status=DeploymentStatus.LIVE, chain__in=chains)
     servers = devices_with_role(SERVER_ROLE).aggregate(
         total=Count("pk"), online=Count("pk", filter=Q(status=DeviceStatus.ONLINE))
     )
@@ -43,7 +45,7 @@ def tile() -> Tile:
     rates_pps = [row["measured_pps"] for row in live if row["measured_pps"] is not None]
     p99s_us = [row["latency_us_p99"] for row in live if row["latency_us_p99"] is not None]
     metrics = [
-        Metric("Live chains", f"{len(live)} of {Chain.objects.count()}"),
+        Metric("Live chains", f"{confirmed.values('chain').distinct().count()} of {Chain.objects.count()}"),
         Metric("Servers online", f"{servers['online']} of {servers['total']}"),
         Metric("Packets/s", f"{sum(rates_pps):,.0f}" if rates_pps else "–"),
         Metric("Worst p99", _latency(max(p99s_us, default=None))),

@@ -12,6 +12,7 @@ from django.db import connection
 from django.test.utils import CaptureQueriesContext
 
 from apps.chains.models import NfType, Plan, ServerReport
+from apps.chains.overview import tile
 from apps.chains.services.placements import PlacementAsk, placement_make
 from apps.chains.services.plans import plan_make
 from apps.chains.tasks import ingest_classifier_samples, ingest_server_samples
@@ -167,7 +168,9 @@ def test_the_status_line_follows_a_chain_from_draft_to_stale(viewer):
 
 def test_a_chain_is_not_live_before_its_classifier_has_switched(viewer):
     row = deployed(runnable("edge", ("monitor",)))
+    assert tile().metrics[0].value == "1 of 1"
     row.chain.deployments.update(status="applying")
+    assert tile().metrics[0].value == "0 of 1"
     assert text_of(viewer.get("/chains/edge/?part=verdict").text).startswith(
         "applying Deployment in progress."
     )
