@@ -118,7 +118,7 @@ def celery_make(**options: Any) -> Celery:
 def _prepare_worker(sender: Any, **_: object) -> None:
     """Exempt the loaded code from garbage collection, and collect less often: tasks read thousands of rows."""
     gc.freeze()
-    gc.set_threshold(20_000, 5, 5)
+    gc.set_threshold(100_000, 10, 10)
     if sender.hostname.startswith(PREFERRED):
         prefer_this_process(FOR_ALARMS)
 

@@ -84,7 +84,7 @@ def _run_django(name: str, package: str, *, wants_help: bool) -> None:
     except ImproperlyConfigured as error:
         sys.exit(str(error))
     gc.freeze()
-    gc.set_threshold(20_000, 5, 5)  # commands read thousands of rows
+    gc.set_threshold(100_000, 10, 10)  # commands read thousands of rows
     gc.enable()
     disabled = {app.django_app: app.name for app in registry().dormant}
     commands = get_commands()  # cached: Django reads this dictionary again

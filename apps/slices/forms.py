@@ -11,6 +11,7 @@ from nfvportal.portal.inventory.models import Site
 from nfvportal.portal.web.pages.fields import RateField
 from nfvportal.portal.web.pages.form_layout import PageForm, Step
 from nfvportal.portal.web.pages.json_field import StrictJSONField
+from nfvportal.portal.web.pages.widgets import LongSelect
 
 MATCH: Final = (
     "protocol",
@@ -45,8 +46,8 @@ class SliceForm(PageForm):
 
     name = forms.CharField(help_text=FIELDS["name"].description)
     title = _text(label="Display name")
-    source = forms.ChoiceField(help_text=FIELDS["source"].description)
-    destination = forms.ChoiceField(help_text=FIELDS["destination"].description)
+    source = forms.ChoiceField(widget=LongSelect, help_text=FIELDS["source"].description)
+    destination = forms.ChoiceField(widget=LongSelect, help_text=FIELDS["destination"].description)
     protocol = forms.ChoiceField(
         required=False, choices={"": "any", "tcp": "TCP", "udp": "UDP", "icmp": "ICMP"}
     )

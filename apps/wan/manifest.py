@@ -93,7 +93,7 @@ MANIFEST = AppManifest(
     csv_tables={
         "site-pairs": CsvTable(
             "apps.wan.pairs.portal.serializers:SitePairSerializer",
-            "apps.wan.gateway.portal.specs:described_pairs",
+            "apps.wan.pairs.portal.services:edited_pairs",
         )
     },
     tile="apps.wan.overview:tile",

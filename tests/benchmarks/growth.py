@@ -16,9 +16,12 @@ import psutil
 
 from nfvportal.common.inputs.documents import write_document
 from nfvportal.server.bench.rows import BenchOptions, Row
+from tests import CHECKOUT
 from tests.bed.client import Operator
 from tests.bed.portal import WholePortal, whole_portal
+from tests.benchmarks.fleet.suite import RELEASE
 from tests.support.waiting import wait_until
+from tests.unit.compatibility.history import release_extract
 from tests.unit.wan.branches import HUB_COUNT, branch_table, lan_document
 
 SIZES, SIZES_QUICK = (200, 2000), (30, 60)
@@ -67,9 +70,9 @@ class Administrator(Operator):
 
 
 @contextmanager
-def administrator() -> Iterator[Administrator]:
+def administrator(source: Path = CHECKOUT) -> Iterator[Administrator]:
     """Start an empty portal."""
-    with whole_portal("--no-lab", "--no-demo") as portal:
+    with whole_portal("--no-lab", "--no-demo", source=source) as portal:
         yield Administrator(portal)
 
 
@@ -173,4 +176,34 @@ def sizes_rows(options: BenchOptions) -> list[Row]:
     ]
 
 
-PARTS = {"sizes": sizes_rows}
+def _import_s(source: Path, count: int) -> float:
+    with administrator(source) as admin:
+        hubs_add(admin)
+        return _timed(partial(admin.branches_import, count))[0]
+
+
+def _apply_s(source: Path, count: int, file: Path) -> float:
+    file.write_text(write_document(lan_document(range(1, count + 1))))
+    with administrator(source) as admin:
+        hubs_add(admin)
+        admin.portal.manage("check")
+        return _timed(partial(admin.portal.manage, "config", "apply", str(file), timeout_s=PATIENCE_S))[0]
+
+
+def release_rows(options: BenchOptions) -> list[Row]:
+    """Return our share of the last release's time per branch. That applies only the small file: it would take long."""
+    small, large = SIZES_QUICK if options.quick else SIZES
+    with TemporaryDirectory(prefix="nfvrelease-") as folder:
+        release, file = Path(folder), Path(folder) / "branches.yml"
+        release_extract(RELEASE, release)
+        took_s = {
+            "table_import": (_import_s(CHECKOUT, large) / large, _import_s(release, large) / large),
+            "lan_apply": (_apply_s(CHECKOUT, large, file) / large, _apply_s(release, small, file) / small),
+        }
+    return [
+        Row(f"{name}_against_release", ours / theirs, "ratio", 0.1, detail={"s_per_branch": [ours, theirs]})
+        for name, (ours, theirs) in took_s.items()
+    ]
+
+
+PARTS = {"sizes": sizes_rows, "release": release_rows}

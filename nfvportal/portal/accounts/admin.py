@@ -76,6 +76,7 @@ class SiteLimitInline(admin.TabularInline[SiteLimit, User]):
     """The sites that a user is limited to."""
 
     model = SiteLimit
+    autocomplete_fields = ("site",)
     extra = 0
     verbose_name_plural = "site restrictions (none: access to all sites)"
     verbose_name = "site restriction"

@@ -122,14 +122,16 @@ class DeviceAdmin(AuditedAdmin):
     actions = ("rotate_token", *EXPORT_ACTIONS)
 
     def get_deleted_objects(self, objs: Any, request: HttpRequest) -> Any:
-        """Say beside what protects a device that it is at work, and what happens on one that is away."""
+        """Refuse a device that is at work, and say what happens on one that is away."""
+        if at_work := list(filter(None, map(services.why_kept, objs))):
+            return [], {}, set(), at_work  # a headquarters has thousands of dependents
         deleted, counts, missing, protected = super().get_deleted_objects(objs, request)
         away = [
             f"{device} is offline: its configuration stays in effect until it reconnects, and is removed then"
             for device in objs
             if device.status == DeviceStatus.OFFLINE
         ]
-        return [*deleted, *away], counts, missing, [*protected, *filter(None, map(services.why_kept, objs))]
+        return [*deleted, *away], counts, missing, protected
 
     def delete_model(self, request: HttpRequest, obj: Device) -> None:
         """Delete, and tell how to clean up an enrolled machine."""

@@ -57,8 +57,8 @@ class SiteRemoval:
 def site_removal_plan(site: Site) -> SiteRemoval:
     """Return what removing a site would do, without changing anything."""
     devices = list(site.devices.select_related("site"))
-    ends = Interface.objects.filter(device__site=site).values("pk")
-    links = Link.objects.filter(Q(a__in=ends) | Q(b__in=ends)).select_related("a__device", "b__device")
+    ends = list(Interface.objects.filter(device__site=site).values_list("pk", flat=True))
+    links = Link.objects.filter(Q(a__in=ends) | Q(b__in=ends))
     steps = [step for function in registry().site_removal for step in resolve_name(function)(site)]
     steps += [*_user_steps(site), *_disabled_roles(devices), *_other_references(site, links)]
     steps += [Deletion("Links", link.name, partial(entity_delete, entity=link)) for link in links]

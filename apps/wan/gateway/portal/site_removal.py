@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final
 
-from django.db.models import Q
+from django.db.models import Prefetch, Q
 from django.utils.text import capfirst
 
 from apps.wan.dynamic_dns.portal.models import DynamicDns
@@ -23,15 +23,21 @@ from apps.wan.uplinks.portal.models import Uplink
 from apps.wan.zones.engine.rules import rules_of
 from nfvportal.plugins import Consequence, Deletion, RemovalStep
 from nfvportal.portal.inventory.models import Device, Site
+from nfvportal.portal.inventory.services import Actor
 
 NAMES_SHOWN: Final = 10
 
 
 def removal_steps(site: Site) -> Iterator[RemovalStep]:
     """Yield the steps; see ``nfvportal.plugins.site_removal``."""
-    at_site = Q(gateway_a__site=site) | Q(gateway_b__site=site)
-    pairs = list(described_pairs().filter(at_site))
-    delete_all = partial(pairs_delete, pairs=pairs)  # a headquarters may have a thousand
+    here = list(site.devices.values_list("pk", flat=True))
+    at_site = Q(gateway_a__in=here) | Q(gateway_b__in=here)
+    gateways = Device.objects.only("name", "site")
+    ends = (Prefetch(name, gateways) for name in ("gateway_a", "gateway_b"))
+    pairs = list(
+        SitePair.objects.filter(at_site).only("name", "gateway_a", "gateway_b").prefetch_related(*ends)
+    )
+    delete_all = partial(_pairs_delete, at_site)  # a headquarters may have a thousand
     for at, pair in enumerate(pairs):
         yield Deletion("Site pairs, with their settings and history", pair.name, None if at else delete_all)
     for reservation in Reservation.objects.filter(pair__in=pairs, released_at=None):
@@ -58,6 +64,10 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
     yield from _consequences(
         site, pairs, SitePair.objects.exclude(at_site).values_list("gateway_a", "gateway_b")
     )
+
+
+def _pairs_delete(at_site: Q, *, actor: Actor) -> None:
+    pairs_delete(pairs=list(described_pairs().filter(at_site)), actor=actor)
 
 
 def _orphaned_rules(site: Site) -> Iterator[Consequence]:

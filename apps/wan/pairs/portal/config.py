@@ -6,7 +6,7 @@ from operator import itemgetter
 from typing import Any
 
 from django import forms
-from django.db.models import Prefetch, QuerySet
+from django.db.models import QuerySet
 from rest_framework import serializers
 
 from apps.wan.formats.pair_spec import MAX_SUBNETS
@@ -14,9 +14,16 @@ from apps.wan.internet.engine.policy import HEADQUARTERS
 from apps.wan.internet.portal.models import GATEWAY_SETTINGS
 from apps.wan.internet.portal.specs import pair_access, uses_mode
 from apps.wan.pairs.portal.default_subnets import defaults_choose
-from apps.wan.pairs.portal.models import PAIR_SETTINGS, SitePair, VirtualSubnet, WanLink
+from apps.wan.pairs.portal.models import PAIR_SETTINGS, SitePair
 from apps.wan.pairs.portal.serializers import SitePairSerializer, StandbySerializer
-from apps.wan.pairs.portal.services import alternatives_of, pair_change, pair_delete, pair_fields, pairs_save
+from apps.wan.pairs.portal.services import (
+    alternatives_of,
+    edited_pairs,
+    pair_change,
+    pair_delete,
+    pair_fields,
+    pairs_save,
+)
 from apps.wan.shared.portal import form_rows as rows
 from apps.wan.shared.portal.columns import steps_of
 from apps.wan.shared.portal.gateway_section import GatewaySection
@@ -71,11 +78,8 @@ class SitePairs(BatchSection):
     loses = "failover history and bandwidth reservations"
 
     def rows(self) -> QuerySet[SitePair]:
-        """Return all site pairs, with what ``pair_fields`` reads."""
-        return SitePair.objects.select_related("settings", "gateway_a", "gateway_b").prefetch_related(
-            Prefetch("links", WanLink.objects.select_related("link")),
-            Prefetch("subnets", VirtualSubnet.objects.select_related("home__link")),
-        )
+        """Return all site pairs."""
+        return edited_pairs()
 
     def expand(self, row: SitePair | None, data: Data) -> Data:
         """Complete the virtual subnets, which may be plain prefixes."""

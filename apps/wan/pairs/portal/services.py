@@ -332,8 +332,16 @@ def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
     defer(site_routes_refresh, [end.gateway_id for end in ends])
 
 
+def edited_pairs() -> QuerySet[SitePair]:
+    """Return all site pairs, with what ``pair_fields`` reads."""
+    return SitePair.objects.select_related("settings", "gateway_a", "gateway_b").prefetch_related(
+        Prefetch("links", WanLink.objects.select_related("link")),
+        Prefetch("subnets", VirtualSubnet.objects.select_related("home__link")),
+    )
+
+
 def pair_fields(pair: SitePair) -> dict[str, Any]:
-    """Return what people edit of a row of ``described_pairs``, as plain values."""
+    """Return what people edit of a row of ``edited_pairs``, as plain values."""
     fields = {name: getattr(pair, name) for name in OWN_FIELDS} | settings_fields(pair.branch)
     return {
         **{name: str(value) if isinstance(value, Model) else value for name, value in fields.items()},

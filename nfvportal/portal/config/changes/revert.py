@@ -1,6 +1,7 @@
 """The inverse of a change set."""
 
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 from typing import Any, Final
 
 from django.contrib.auth.models import User
@@ -61,13 +62,6 @@ class Revert:
             raise PermissionDenied("you may not change all objects of this change")
         self.row, self._user, self.records = row, user, list(row.records.all())
         self._sections = {name: section_named(name, user) for name in {each.section for each in self.records}}
-        self._rows = {
-            (name, str(each.pk)): each
-            for name, section in self._sections.items()
-            for each in section.rows().filter(
-                pk__in=[one.object_id for one in self.records if one.section == name]
-            )
-        }
         self.secrets: dict[str, str] = {}
         for record in self.records:
             self._values(record, {})
@@ -78,6 +72,16 @@ class Revert:
                 self.losses.append(
                     f"The {section.noun} {names_line(gone)} returns without its {section.loses}."
                 )
+
+    @cached_property
+    def _rows(self) -> dict[tuple[str, str], Any]:
+        return {
+            (name, str(each.pk)): each
+            for name, section in self._sections.items()
+            for each in section.rows().filter(
+                pk__in=[one.object_id for one in self.records if one.section == name]
+            )
+        }
 
     @property
     def is_large(self) -> bool:

@@ -7,6 +7,7 @@ from itertools import zip_longest
 from typing import Any
 
 from django import forms
+from django.forms.utils import flatatt
 from django.template.loader import render_to_string
 from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString
@@ -96,10 +97,41 @@ class SecretField(TextField):
         return ""
 
 
+class LongSelect(forms.Select):
+    """A choice among thousands, without groups. Django renders two templates for each option."""
+
+    def render(self, name: str, value: Any, attrs: Any = None, renderer: Any = None) -> SafeString:
+        """Return the same elements as the base class."""
+        chosen = self.format_value(value)
+        rows = ((key, " selected" if str(key) in chosen else "", label) for key, label in self.choices)
+        options = format_html_join("", '<option value="{}"{}>{}</option>', rows)
+        given = flatatt(self.build_attrs(self.attrs, attrs))
+        return format_html('<select name="{}"{}>{}</select>', name, given, options)
+
+
+class CheckBoxes(forms.CheckboxSelectMultiple):
+    """The same for check boxes."""
+
+    def render(self, name: str, value: Any, attrs: Any = None, renderer: Any = None) -> SafeString:
+        """Return a labelled box for each choice."""
+        chosen, given = set(self.format_value(value)), self.build_attrs(self.attrs, attrs)
+        group_id = given.pop("id", name)
+        shared = flatatt(given | {"name": name})
+        boxes = format_html_join(
+            "",
+            '<div><label><input type="checkbox" value="{}" id="{}_{}"{}{}> {}</label></div>',
+            (
+                (key, group_id, at, shared, " checked" if str(key) in chosen else "", label)
+                for at, (key, label) in enumerate(self.choices)
+            ),
+        )
+        return format_html('<div id="{}" class="choices">{}</div>', group_id, boxes)
+
+
 class ChoicesField(forms.MultipleChoiceField):
     """Check boxes."""
 
-    widget = forms.CheckboxSelectMultiple({"class": "choices"})
+    widget = CheckBoxes
 
     def __init__(self, choices: Mapping[str, str] | Iterable[str], **options: Any) -> None:
         super().__init__(choices=labelled(choices), required=False, **options)
