@@ -1,5 +1,6 @@
 """Partitioned samples: written by COPY, rolled up by minute, dropped by day."""
 
+import random
 from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
@@ -10,6 +11,7 @@ from django.db import connection
 from django.utils import timezone
 
 from apps.wan.history.portal.minutes import HOURS_KEPT, minutes_pack, minutes_roll_up
+from apps.wan.history.portal.months import month_measurements
 from apps.wan.history.portal.samples import (
     BIN_COLUMNS,
     DAYS_AHEAD,
@@ -135,6 +137,37 @@ def test_minutes_and_hours_go_when_they_are_old() -> None:
     partitions()
     assert _sql("SELECT unnest(sample_count) FROM wan_minutepack ORDER BY 1") == [(0,), (31,)]
     assert _sql("SELECT minute_count FROM wan_linkhour ORDER BY 1") == [(1,), (31,), (33,), (396,)]
+    assert _sql("SELECT min(month) >= %s FROM wan_linkmonth", now - HOURS_KEPT) == [(True,)]
+
+
+def test_a_month_s_totals_equal_its_hours_whenever_minutes_arrive() -> None:
+    month, end = NOON.replace(day=1, hour=0), NOON.replace(month=4, day=1, hour=0)
+    chance = random.Random(1)
+    moments = [end + timedelta(minutes=each) for each in chance.sample(range(-3000, 300), 60)]
+    for part in (moments[:20], moments[20:40], moments[40:]):
+        for at in part:
+            _sql(
+                "INSERT INTO wan_linkminute (wan_link_id, minute, sample_count, rtt_ms_avg, rtt_ms_max, rx_bps_avg) "
+                "VALUES (%s, %s, 1, %s, %s, 8)",
+                *(chance.choice([1, 2]), at, chance.choice([None, 10, 30]), chance.randrange(99)),
+            )
+        minutes_pack(end + timedelta(hours=chance.randrange(-20, 6)))
+        found = month_measurements([1, 2], month, end)
+        expected = _sql(
+            """SELECT wan_link_id, sum(heard_count) * 60, max(rtt_ms_max), sum(minute_count) * 60,
+                      sum(rtt_ms_avg * minute_count) / sum(minute_count) FILTER (WHERE rtt_ms_avg IS NOT NULL)
+               FROM wan_linkhour WHERE hour < %s GROUP BY 1""",
+            end,
+        )
+        assert len(expected) == 2
+        for link, *values in expected:
+            names = ("heard_s", "rtt_ms_max", "rx_bytes", "rtt_ms_avg")
+            assert [found[link][name] for name in names] == pytest.approx(values)
+    minutes_pack(end + timedelta(days=1))
+    complete = month_measurements([1, 2], month, end)
+    _sql("DELETE FROM wan_linkhour")
+    assert complete[1]["rx_bytes"] + complete[2]["rx_bytes"] == 60 * sum(at < end for at in moments)
+    assert month_measurements([1], month, end)[1]["rx_bytes"], "packed hours are not read again"
 
 
 @pytest.mark.parametrize(

@@ -5,6 +5,7 @@
 | ``wan_linkminute`` | a minute: an agent's summary, or the aggregate of an older agent's samples | about an hour |
 | ``wan_minutepack`` | the minutes of an hour, as arrays; partitioned by day | 32 days |
 | ``wan_linkhour`` | an hour | 13 months |
+| ``wan_linkmonth`` | the totals of a month's packed hours; see ``months`` | 13 months |
 
 No table has an index on time alone, so all statements go link by link.
 """
@@ -18,6 +19,7 @@ from typing import Any, Final
 from django.db import connection, transaction
 
 from apps.wan.history.portal.minute_queries import COLUMNS, NAMES, minutes_sql
+from apps.wan.history.portal.months import months_advance
 from apps.wan.history.portal.samples import PARTITIONED, days_make
 from nfvportal.portal.jobs.turns import next_turn
 
@@ -109,11 +111,12 @@ def minutes_pack(before: datetime) -> None:
 
 
 def hours_drop(now: datetime) -> None:
-    """Delete hours past their retention."""
+    """Delete hours and months past their retention."""
     _execute(
         f"""{_oldest_sql("wan_linkhour", "hour")}
         DELETE FROM wan_linkhour
-        WHERE wan_link_id = ANY(ARRAY(SELECT link FROM oldest WHERE at < %(limit)s)) AND hour < %(limit)s
+        WHERE wan_link_id = ANY(ARRAY(SELECT link FROM oldest WHERE at < %(limit)s)) AND hour < %(limit)s;
+        DELETE FROM wan_linkmonth WHERE month < %(limit)s
         """,
         limit=now - HOURS_KEPT,
     )
@@ -139,6 +142,7 @@ def _pack(links: list[int], since: datetime, until: datetime) -> None:
         since=since,
         until=until,
     )
+    months_advance(links, since, until)
 
 
 def _hours_sql(links: str, minutes: str, comparison: str) -> str:

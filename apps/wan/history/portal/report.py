@@ -8,21 +8,13 @@ from typing import Any, Final, NamedTuple, cast
 from apps.wan.events import ClassVolume, LinkReport, SiteReport
 from apps.wan.history.engine.availability import Span, availability, length_s, overlap, without
 from apps.wan.history.portal.downtime import Downtime, LinkPast
+from apps.wan.history.portal.months import month_measurements
 from apps.wan.history.portal.series import sql_rows
 from apps.wan.pairs.portal.models import ClassMonth
 from nfvportal.portal.accounts.access import AnyUser
 from nfvportal.portal.base.bulk_sql import among
 from nfvportal.portal.notices.models import Silence, is_among
 
-_MEASURED: Final = """
-    SELECT wan_link_id, sum(heard_count) * 60 AS heard_s, max(rtt_ms_max) AS rtt_ms_max,
-           sum(rtt_ms_avg * minute_count) / sum(minute_count) FILTER (WHERE rtt_ms_avg IS NOT NULL) AS rtt_ms_avg,
-           sum(loss_ratio_avg * minute_count) / sum(minute_count) FILTER (WHERE loss_ratio_avg IS NOT NULL)
-               AS loss_ratio,
-           sum(rx_bps_avg * minute_count) * 60 / 8 AS rx_bytes, sum(tx_bps_avg * minute_count) * 60 / 8 AS tx_bytes,
-           max(busiest_bps) AS busiest_bps
-    FROM wan_linkhour WHERE wan_link_id = ANY(%s) AND hour >= %s AND hour < %s GROUP BY 1
-"""
 _SITES_HEARD: Final = """
     SELECT site, sum(heard_count) * 60 AS heard_s FROM (
         SELECT site, max(heard_count) AS heard_count FROM unnest(%s::bigint[], %s::bigint[]) AS own (site, link)
@@ -50,7 +42,7 @@ def month_report(user: AnyUser, since: datetime, until: datetime) -> Report:
     Complexity: a constant number of queries, and one for each maintenance window with a tag.
     """
     downtime = Downtime(user, since, until)
-    measured = {row["wan_link_id"]: row for row in sql_rows(_MEASURED, [list(downtime.links), since, until])}
+    measured = month_measurements(list(downtime.links), since, until)
     volumes = defaultdict[int, list[ClassVolume]](list)
     months = ClassMonth.objects.filter(month=since, link_number__in=among(downtime.links)).order_by("name")
     for number, name, rx_bytes, tx_bytes in months.values_list("link_number", "name", "rx_bytes", "tx_bytes"):
@@ -58,7 +50,7 @@ def month_report(user: AnyUser, since: datetime, until: datetime) -> Report:
     windows, heard_s = Silence.objects.during(since, until), _sites_heard_s(downtime, measured, since, until)
     sites = [_site_report(downtime, own[0], heard_s[pk], windows) for pk, own in downtime.by_site.items()]
     links = [
-        _link_report(downtime, link, measured.get(number, {}), windows, volumes[number])
+        _link_report(downtime, link, measured[number], windows, volumes[number])
         for number, link in downtime.links.items()
         if not link.is_spare
     ]
@@ -72,15 +64,12 @@ def _sites_heard_s(
     downtime: Downtime, measured: Mapping[int, Any], since: datetime, until: datetime
 ) -> dict[int, float]:
     """Return how long each site had a working link. Hours are compared only where no link covers the whole time."""
-    heard_s, length = {}, downtime.window[1] - downtime.window[0]
+    heard_s, patchy, (since_s, until_s) = {}, [], downtime.window
     for pk, own in downtime.by_site.items():
-        heard_s[pk] = max(float(measured.get(link.number, {}).get("heard_s") or 0) for link in own)
-    patchy = [
-        link
-        for pk, own in downtime.by_site.items()
-        if len(own) > 1 and heard_s[pk] < length - 3600
-        for link in own
-    ]
+        heard_s[pk] = max(float(measured[link.number]["heard_s"] or 0) for link in own)
+        existed_s = until_s - max(since_s, min(link.since_s for link in own))
+        if len(own) > 1 and heard_s[pk] < existed_s - 3600:
+            patchy += own
     given = [[link.site_id for link in patchy], [link.number for link in patchy], since, until]
     return heard_s | {row["site"]: float(row["heard_s"]) for row in sql_rows(_SITES_HEARD, given)}
 
