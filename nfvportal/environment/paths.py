@@ -127,3 +127,8 @@ class Paths:
             directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         if self.run.stat().st_uid != os.getuid():
             raise PermissionError(f"{self.run} belongs to another user; choose another with NFV_RUN_DIR")
+
+
+def fleet_sockets(run: Path) -> list[Path]:
+    """Return the sockets of this server's fleet processes, also of those that are restarting."""
+    return sorted(run.glob("fleet-*.sock"))

@@ -13,6 +13,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from nfvportal.environment.paths import fleet_sockets
+
 logger = logging.getLogger(__name__)
 # More than the web process accepts as the head of a request.
 MAX_REQUEST_BYTES: Final = 128 * 1024
@@ -26,17 +28,12 @@ def socket_path(run: Path, number: int) -> Path:
     return run / f"fleet-{number}.sock"
 
 
-def socket_paths(run: Path) -> list[Path]:
-    """Return the sockets of this server's fleet processes, also of those that are restarting."""
-    return sorted(run.glob("fleet-*.sock"))
-
-
 def hand_over(run: Path, connection_fd: int, request: bytes) -> bool:
     """Return whether a fleet process has taken a connection. Never waits.
 
     A token goes to the same process for as long as that runs, so that it has one quota and one place in the queue.
     """
-    paths = socket_paths(run)
+    paths = fleet_sockets(run)
     first = zlib.crc32(b"".join(_TOKEN.findall(request))) % max(len(paths), 1)
     for path in paths[first:] + paths[:first]:
         try:

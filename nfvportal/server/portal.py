@@ -12,11 +12,10 @@ from dataclasses import dataclass
 from nfvportal import __version__
 from nfvportal.agent.files import replace_json
 from nfvportal.common.layout import COMMAND, IMPORT_ROOT
-from nfvportal.environment.paths import Paths
+from nfvportal.environment.paths import Paths, fleet_sockets
 from nfvportal.plugins.registry import registry
 from nfvportal.server.children import Child
 from nfvportal.server.errors import SuperviseError
-from nfvportal.server.handover import socket_paths
 from nfvportal.server.keys import keys_ensure
 from nfvportal.server.listeners import local_addresses, tcp_listen, unix_listen
 from nfvportal.server.locks import supervisor_lock
@@ -139,8 +138,8 @@ class Portal:
         finally:
             for listening in self._sockets:
                 listening.close()
-            fleet_sockets = socket_paths(self.paths.run)
-            for path in (self.paths.instance, self.paths.web_socket, self.paths.lab_socket, *fleet_sockets):
+            sockets = fleet_sockets(self.paths.run)
+            for path in (self.paths.instance, self.paths.web_socket, self.paths.lab_socket, *sockets):
                 path.unlink(missing_ok=True)
             # The lock file stays: removing it would let two waiting supervisors hold two different files.
             os.ftruncate(lock_fd, 0)

@@ -1,7 +1,10 @@
 """How each part of the portal is."""
 
+import errno
 import shutil
+import socket
 import time
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
@@ -15,6 +18,7 @@ from django.db.migrations.executor import MigrationExecutor
 from django.template.defaultfilters import filesizeformat
 from django.utils import timezone
 
+from nfvportal.environment.paths import fleet_sockets
 from nfvportal.lab.client import LabClient, LabRefused, LabUnavailable
 from nfvportal.plugins.queues import QUEUES
 from nfvportal.portal.jobs.models import Job, JobState
@@ -43,6 +47,7 @@ class PartData(TypedDict):
 def part_health() -> list[PartData]:
     """Return the health of every part; never raises, a part that cannot be asked is down."""
     parts = [_part("web", "Web", lambda: ("ok", "serving pages, REST and the live stream"))]
+    parts.append(_part("fleet", "Fleet processes", _fleet))
     parts.append(_part("postgres", "PostgreSQL", _postgres))
     parts.append(_part("valkey", "Valkey", _valkey))
     parts.append(_part("disk", "Disk", _disk))
@@ -108,7 +113,7 @@ def _disk() -> tuple[PartState, str]:
 
 def _backups() -> tuple[PartState, str]:
     if not Backup.objects.exists():
-        return "off", "none yet; the first is due 10 minutes after the portal's start"
+        return "off", "none since the installation or restore; one is due 10 minutes after the portal's start"
     newest = newest_backup()
     problem = backup_problem()
     if problem or newest is None:
@@ -186,19 +191,28 @@ def _jobs_running() -> int:
 def _agents() -> tuple[PartState, str]:
     # By name: health stands below the inventory and must not import it.
     device = apps.get_model("inventory", "Device")
-    states = dict.fromkeys(("online", "offline", "unknown"), 0)
-    gone = []
+    names = defaultdict[str, list[str]](list)
     for name, status in device.objects.exclude(roles=[]).order_by("name").values_list("name", "status"):
-        states[status] += 1
-        if status != "online":
-            gone.append(name)
-    total = sum(states.values())
-    if not total:
+        names[status].append(name)
+    if not (total := sum(map(len, names.values()))):
         return "off", "no device has a role yet"
-    if not gone:
+    online, offline, awaited = len(names["online"]), names["offline"], len(names["unknown"])
+    if online == total:
         return "ok", f"all {total} online"
-    state: PartState = "degraded" if states["online"] else "down"
-    return state, f"{states['online']} of {total} online; offline: {', '.join(gone[:5])}"
+    words = f"{online} of {total} online"
+    words += f"; never connected: {awaited}" if awaited else ""
+    words += f"; offline: {', '.join(offline[:5])}" if offline else ""
+    return "degraded" if online else "down" if offline else "off", words
+
+
+def _fleet() -> tuple[PartState, str]:
+    count = 0
+    for path in fleet_sockets(settings.PATHS.run):
+        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK) as probe:
+            count += probe.connect_ex(str(path)) in (0, errno.EAGAIN)  # the latter: it is busy
+    if not count:
+        return "down", "none is running on this server, so agents cannot connect to it"
+    return "ok", f"{count} listening on this server"
 
 
 def _lab() -> tuple[PartState, str]:

@@ -1,7 +1,9 @@
 """Health for machines and people: what is missing is named, and nothing raises."""
 
+import socket
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +28,7 @@ from nfvportal.portal.runtime.health.tasks import (
 )
 from nfvportal.portal.runtime.health.views import failed
 from nfvportal.portal.web.rest import outages as room
+from nfvportal.server.handover import socket_path
 from tests.support.people import session_client, token_client
 from tests.support.waiting import PATIENCE_S
 
@@ -197,6 +200,15 @@ def test_every_queue_has_a_sign_of_life_in_the_schedule() -> None:
     heartbeat_write("control")
 
 
+def test_fleet_processes_count_while_they_listen(settings: Any, tmp_path: Any) -> None:
+    settings.PATHS = replace(settings.PATHS, run=tmp_path)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listening:
+        listening.bind(str(socket_path(tmp_path, 1)))
+        listening.listen()
+        assert _parts()["fleet"] == ("ok", "1 listening on this server")
+    assert _parts()["fleet"][0] == "down", "a killed process leaves its socket"
+
+
 def _device(name: str, status: str, roles: list[str]) -> None:
     site, _ = Site.objects.get_or_create(name="hq")
     Device.objects.create(
@@ -208,7 +220,8 @@ def _device(name: str, status: str, roles: list[str]) -> None:
     ("states", "state", "words"),
     [((), "off", "no device has a role yet"), (("online", "online"), "ok", "all 2 online"),
      (("online", "offline"), "degraded", "1 of 2 online; offline: d1"),
-     (("offline", "unknown"), "down", "0 of 2 online; offline: d0, d1")],
+     (("offline", "unknown"), "down", "0 of 2 online; never connected: 1; offline: d0"),
+     (("unknown",), "off", "0 of 1 online; never connected: 1")],
 )  # fmt: skip
 def test_agents(states: tuple[str, ...], state: str, words: str) -> None:
     _device("without-role", "offline", [])

@@ -1,8 +1,10 @@
 """The overview: a true summary, tiles, the map, alarms by incident, and the same queries at any size."""
 
 import cProfile
+import socket
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from math import nan
 from typing import Any
 
@@ -25,6 +27,8 @@ from nfvportal.portal.overview.tiles import sparkline
 from nfvportal.portal.runtime.health import heartbeats
 from nfvportal.portal.runtime.health.heartbeats import valkey
 from nfvportal.portal.runtime.health.selectors import STALE_S
+from nfvportal.server.handover import socket_path
+from nfvportal.server.listeners import unix_listen
 from tests.support.alarms import alarm_make
 from tests.support.nights import links_make, night_make, pairs_make, sites_make
 from tests.support.people import session_client
@@ -34,6 +38,13 @@ from tests.unit.nfvportal.overview.extra_app import FAULTS, HERE, text_of
 pytestmark = pytest.mark.django_db
 CALLS_MAX = 1_000_000  # function calls for the page with 2,000 sites; it needs about a third of that
 SIZE_MAX_BYTES = 100_000  # compressed
+
+
+@pytest.fixture(autouse=True)
+def fleet_process(settings, tmp_path):
+    settings.PATHS = replace(settings.PATHS, run=tmp_path)
+    with unix_listen(socket_path(tmp_path, 1), socket.SOCK_SEQPACKET):
+        yield
 
 
 def workers_seen(ago_s: float) -> None:
