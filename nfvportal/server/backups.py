@@ -179,10 +179,10 @@ def _release_of(version: str) -> list[int]:
     return [int(part) for part in re.findall(r"[0-9]+", version)[:3]]
 
 
-def backup_read(source: IO[bytes], paths: Paths, database_url: str) -> None:
+def backup_read(source: IO[bytes], paths: Paths, database_url: str, afterwards: str = "") -> None:
     """Put a backup in the place of a portal's database and keys, both or neither; processes must start again after.
 
-    The settings stay, because they name this server's database.
+    The settings stay, because they name this server's database. The SQL in ``afterwards`` runs in the same transaction.
 
     Raises:
         SuperviseError: this is no backup, or the database refused it; nothing has changed.
@@ -197,11 +197,11 @@ def backup_read(source: IO[bytes], paths: Paths, database_url: str) -> None:
         fresh.unlink(missing_ok=True)
         fresh.touch(mode=0o600)
         fresh.write_bytes(keys.read())
-        _restore(sql, client)
+        _restore(sql, client, afterwards)
         fresh.rename(paths.secrets)
 
 
-def _restore(sql: IO[bytes], client: Client) -> None:
+def _restore(sql: IO[bytes], client: Client, afterwards: str) -> None:
     options = (
         "--no-psqlrc",
         "--quiet",
@@ -219,6 +219,7 @@ def _restore(sql: IO[bytes], client: Client) -> None:
         try:
             psql.stdin.write(_EMPTY + sql.read(_HEAD_BYTES).replace(_ONLY_NEW, b"", 1))
             shutil.copyfileobj(sql, psql.stdin)
+            psql.stdin.write(afterwards.encode())
             psql.stdin.close()
         except BrokenPipeError:  # it has ended, and says why
             pass

@@ -42,6 +42,7 @@ class SelectionForm(forms.Form):
     named = forms.CharField(
         label="Only objects named", required=False, help_text="Optional, such as the network guests."
     )
+    is_all = forms.BooleanField(label="All sites", required=False)
     tags = ChoicesField((), label="All sites with one of these tags")
     sites = ChoicesField((), label="These sites")
 
@@ -215,6 +216,7 @@ def bulk(request: HttpRequest) -> HttpResponse:
             name, _, pk = using.partition(":")
             section = section_or_404(name, request)
             chosen |= Q(pk__in=[site for _, site in section.sites_of([row_or_404(section, pk).pk])])
+        chosen = Q() if selection.cleaned_data["is_all"] else chosen
         if sites := dict(Site.objects.filter(chosen).values_list("pk", "name")):
             # The selection's own parameters are no values, although a site has a field "tags".
             preset = request.GET if using else QueryDict()

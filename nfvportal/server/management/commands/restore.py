@@ -2,7 +2,7 @@
 
 import argparse
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from django.conf import settings
 from django.contrib.auth.models import User
@@ -12,6 +12,12 @@ from django.db import connection
 from nfvportal.portal.inventory.models import Device
 from nfvportal.server.backups import backup_read
 from nfvportal.server.errors import SuperviseError
+
+# A user may restore to escape a rollout. Its job ends before the next stage; other jobs continue as after a crash.
+ROLLOUTS_CANCEL: Final = """
+    UPDATE public.jobs_job SET cancel_requested_at = now()
+    WHERE finished_at IS NULL AND kind IN ('config.rollout', 'chains.rollout', 'inventory.update_agents');
+"""
 
 
 class Command(BaseCommand):
@@ -37,7 +43,7 @@ class Command(BaseCommand):
         connection.close()
         try:
             with options["file"].open("rb") as file:
-                backup_read(file, settings.PATHS, settings.DATABASE_URL)
+                backup_read(file, settings.PATHS, settings.DATABASE_URL, ROLLOUTS_CANCEL)
         except (SuperviseError, OSError) as error:
             raise CommandError(str(error)) from error
         self.stdout.write(

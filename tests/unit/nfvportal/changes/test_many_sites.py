@@ -3,6 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from django.core.management import call_command
 from django.db.models import F
 
 from apps.wan.lan.portal.models import LanNetwork, LanSettings
@@ -16,6 +17,7 @@ from nfvportal.portal.jobs.models import Job
 from nfvportal.portal.jobs.runner import run_job
 from nfvportal.portal.notices.models import Silence
 from nfvportal.portal.notices.recurrence import occurrences
+from nfvportal.server.management.commands import restore
 from tests.support.configuration import apply
 from tests.support.form_pages import FormPage
 from tests.unit.nfvportal.changes.edit_pages import SHOP, revert_page
@@ -68,6 +70,20 @@ def test_only_the_chosen_value_is_stored_and_skipped_sites_are_named(admin, monk
     roll_out(page, monkeypatch)
     stored = LanSettings.objects.get(gateway__name="depot-gw")
     assert (stored.domain, stored.counts_usage) == ("corp", True)
+
+
+def test_a_restore_ends_the_rollout_of_all_sites_that_its_backup_has(admin, monkeypatch, tmp_path):
+    branch_add(admin, "depot", 12)
+    page = FormPage(admin, "/sites/change/?what=wan.lan_settings:dns&is_all=on")
+    page.send(domain="corp", domain_mode="set").save(pause_s=0)
+    assert Site.objects.get(name="depot").pk in dict(ChangeSet.objects.first().plan["sites"])
+    monkeypatch.setattr(restore.connection, "close", lambda: None)
+    monkeypatch.setattr(restore, "backup_read", lambda *given: restore.connection.cursor().execute(given[-1]))
+    (tmp_path / "backup").touch()
+    call_command("restore", tmp_path / "backup", "--replace")
+    run_job(str(Job.objects.get().pk))
+    assert Job.objects.get().state == "cancelled"
+    assert not LanSettings.objects.filter(domain="corp").exists()
 
 
 @pytest.mark.parametrize(

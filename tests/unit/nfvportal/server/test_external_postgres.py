@@ -58,8 +58,8 @@ def test_backup_and_restore_over_tls_keep_passwords_off_command_lines(url, paths
     backup_write(file, paths, url)
     query(url, "DELETE FROM site")
     file.seek(0)
-    backup_read(file, paths, url)
-    assert query(url, "SELECT name FROM site") == [("Köln",)]
+    backup_read(file, paths, url, "UPDATE public.site SET name = name || '!';")
+    assert query(url, "SELECT name FROM site") == [("Köln!",)]
     assert any("pg_dump" in command and "portal" in command for command in commands)
     assert not [command for command in commands if "w/rd" in command or "w%2Frd" in command]
 
