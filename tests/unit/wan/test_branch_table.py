@@ -83,3 +83,9 @@ def test_a_conflict_names_its_line_and_column():
     assert "line 3 branch b1: networks: 10.50.1.0/25 overlaps" in page
     assert page.index("line 4 branch b2: networks") < page.index("LAN interface"), "all errors, at the top"
     assert "virtual_subnets" not in page
+
+
+def test_the_preview_finds_an_invalid_prefix_in_any_row():
+    networks = [f"10.50.{number}.0/24" for number in range(30)]
+    page, _ = add(table=table(*networks, "10.50.300.0/24"), dry_run="on")
+    assert "Nothing was added: line 32 networks: " in page

@@ -9,6 +9,7 @@ from django.template.defaultfilters import pluralize
 
 from apps.wan.pairs.portal.branch_table import BranchSerializer
 from apps.wan.pairs.portal.branches import branches_create
+from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.audit.services import audit_record
 from nfvportal.portal.inventory.bulk import bulk_changes
@@ -36,7 +37,11 @@ def run(job: JobHandle) -> dict[str, Any]:
     count = job.params["count"]
     # A worker may have died between the commit and the end of the job.
     if job.attempt == 1 or not AuditEntry.objects.filter(action=KIND, subject=job.id).exists():
-        _import(job)
+        try:
+            _import(job)
+        except InvalidInputError:
+            job.progress(0.0, "Nothing was added")
+            raise
     job.progress(1.0, f"Added {count:,} branch{pluralize(count, 'es')}")
     return {"created": count, "links": list(NEXT_STEPS)}
 

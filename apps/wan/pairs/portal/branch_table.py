@@ -3,9 +3,11 @@
 from collections.abc import Mapping
 from typing import Any
 
+from django.core.exceptions import ValidationError
 from rest_framework import serializers
 
 from apps.wan.pairs.portal.branches import Uplink
+from apps.wan.shared.portal.validators import validate_prefix
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.common.inputs.tables import TableContent, read_table
 from nfvportal.common.inputs.text import place
@@ -62,7 +64,7 @@ class BranchSerializer(StrictSerializer):
             self._interfaces[gateway] = {end.name: end for end in gateway.interfaces.all()}
         ends = self._interfaces[gateway]
         links = attrs.pop("links")
-        if unknown := [link["interface"] for link in links if link["interface"] not in ends]:
+        if unknown := sorted({link["interface"] for link in links} - ends.keys()):
             known = ", ".join(ends) or "none"
             raise serializers.ValidationError(
                 {"links": f"{gateway} has no interface {', '.join(unknown)}; it has {known}"}
@@ -87,11 +89,21 @@ def branch_rows(content: TableContent, source: str = "") -> list[tuple[int, dict
     for line, cells in table.rows:
         try:
             body = reader.body(cells)
-            validated(serializer, body)
+            _prefixes_check(validated(serializer, body))
         except InvalidInputError as error:
             raise InvalidInputError(place(source, line, error.field), error.limit) from error
         rows.append((line, body))
     return rows
+
+
+def _prefixes_check(branch: Mapping[str, Any]) -> None:
+    """Saving checks them too, but a preview saves only the first rows."""
+    for name in ("networks", "remote_networks"):
+        try:
+            for prefix in branch[name]:
+                validate_prefix(prefix)
+        except ValidationError as error:
+            raise InvalidInputError(name, " ".join(error.messages)) from error
 
 
 def branch_arguments(body: Mapping[str, Any]) -> dict[str, Any]:
