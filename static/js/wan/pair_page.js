@@ -72,7 +72,7 @@ function showVerdict(links, nowS) {
   setText(find(".since", verdict), pair.since_s && !isOld ? `since ${moment(pair.since_s)} (${span(nowS - pair.since_s)})` : "");
   const total = links.reduce((sum, link) => sum + (link.isStale ? 0 : (link.goodputBps ?? 0)), 0);
   const ceiling = links.reduce((sum, link) => sum + (link.isSpare ? 0 : (link.capacityBps ?? 0)), 0);
-  setText(find(".total", verdict), links.length && !isOld ? `${rate(total)} of ${rate(ceiling)}` : "");
+  setText(find(".total", verdict), links.length && !isOld && state !== "pending" ? `${rate(total)} of ${rate(ceiling)}` : "");
 }
 
 /** What must be seen at once. */

@@ -80,6 +80,15 @@ def _number(title: str, key: str, cell: Callable[[Any], str] = count_text) -> Co
     return Column(title, key, itemgetter(key), is_number=True, cell=lambda row: cell(row[key]))
 
 
+def _counted(title: str, key: str, cell: Callable[[Any], str] = count_text) -> Column:
+    """Return a column whose zero means nothing until something was measured."""
+
+    def text(row: Any) -> str:
+        return cell(row[key]) if row[key] or row["known_s"] else NONE
+
+    return Column(title, key, itemgetter(key), is_number=True, cell=text)
+
+
 def _downtime_columns(failures_title: str, period_s: float) -> list[Column]:
     def availability(row: LinkReport | SiteReport) -> str:
         is_partial = 0 < row["known_s"] < period_s - HOUR_S  # an hour is missing while it is rolled up
@@ -88,8 +97,8 @@ def _downtime_columns(failures_title: str, period_s: float) -> list[Column]:
 
     return [
         Column("Availability", "availability", itemgetter("availability"), is_number=True, cell=availability),
-        _number(failures_title, "failure_count"),
-        _number("Downtime", "down_s", _span),
+        _counted(failures_title, "failure_count"),
+        _counted("Downtime", "down_s", _span),
         _number("Longest", "longest_s", lambda time_s: _span(time_s) if time_s else NONE),
         _number("Maintenance", "maintenance_s", lambda time_s: _span(time_s) if time_s else NONE),
     ]
@@ -128,8 +137,8 @@ def _provider_table(links: Sequence[LinkReport]) -> Table:
         Column("Provider", cell=itemgetter("name")),
         _number("Links", "link_count"),
         _number("Availability", "availability", _availability_text),
-        _number("Failures", "failure_count"),
-        _number("Downtime", "down_s", _span),
+        _counted("Failures", "failure_count"),
+        _counted("Downtime", "down_s", _span),
         _number("Received", "rx_bytes", size_text),
         _number("Sent", "tx_bytes", size_text),
     ]
