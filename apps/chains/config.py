@@ -426,10 +426,13 @@ class Chains(Section):
     @classmethod
     def review(cls, records: Sequence[ChangeRecord]) -> Iterator[str]:
         """Warn of live chains that lose a network."""
-        for each in records:
-            if each.section == "wan.networks" and (old := each.before.get("name")):
-                for chain in _chains_left(each.key[0], old, each.after.get("name", "")):
-                    yield f"The chain {chain} matches the network {old}, which no longer exists."
+        lost = [each for each in records if each.section == "wan.networks" and each.before.get("name")]
+        gateways = Device.objects.filter(name__in={each.key[0] for each in lost})
+        classifiers = set(gateways.filter(roles__contains=[CLASSIFIER_ROLE]).values_list("name", flat=True))
+        for each in (one for one in lost if one.key[0] in classifiers):
+            old = each.before["name"]
+            for chain in _chains_left(each.key[0], old, each.after.get("name", "")):
+                yield f"The chain {chain} matches the network {old}, which no longer exists."
 
     def _with_actions(self, chain: object, nf: Any) -> Any:
         """Return a firewall as a release up to 0.12 exported it, with the action that its rules implied.

@@ -21,7 +21,7 @@ from nfvportal.portal.inventory.api.serializers import (
 from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.kernel_needs import kernel_warnings
 from nfvportal.portal.inventory.models import Device, Interface, Link
-from nfvportal.portal.inventory.services import entities_save, entity_delete, with_fields
+from nfvportal.portal.inventory.services import entities_delete, entities_save, with_fields
 from nfvportal.portal.inventory.tunnel_ports import TunnelPorts
 from nfvportal.portal.web.pages import widgets
 from nfvportal.portal.web.pages.form_layout import Step
@@ -47,9 +47,9 @@ class InventorySection(BatchSection):
         entities_save(entities=entities, actor=self.actor)
         return entities
 
-    def delete(self, row: Any) -> None:
-        """Delete an object."""
-        entity_delete(entity=row, actor=self.actor)
+    def delete_all(self, rows: Sequence[Any], *, is_undo: bool = False) -> None:
+        """Delete objects."""
+        entities_delete(entities=rows, actor=self.actor)
 
 
 class Sites(InventorySection):

@@ -4,15 +4,13 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
-from django.db import transaction
-
 from nfvportal.portal.audit.journal import current_recorder
 from nfvportal.portal.config.entries import key_of, stored_data
 from nfvportal.portal.config.outcome import Change, Outcome, Problem, key_name
 from nfvportal.portal.config.references import without_secrets
 from nfvportal.portal.config.saving import REJECTIONS, causes_of
 from nfvportal.portal.config.section import Data, Key, Section
-from nfvportal.portal.inventory.bulk import batches
+from nfvportal.portal.inventory.bulk import batch_write, batches
 
 # Deleting more objects than this needs confirmation if they are also more than half of their section.
 MASS_DELETION: Final = 20
@@ -86,22 +84,23 @@ class Pruner:
                     more = f" and {len(names) - _NAMED_USERS} more" if len(names) > _NAMED_USERS else ""
                     used = ", ".join(sorted(names)[:_NAMED_USERS]) + more
                     self._reject(pk, f"it is used by {used}; change or prune these too")
-                rows = {row.pk: row for row in self.section.rows().filter(pk__in=set(chunk) - users.keys())}
-                current_recorder().remember(self.section.name, rows.values())
-                current_recorder().without_dependents.update(rows.values())
-                for pk in chunk:
-                    if pk not in users:
-                        self._delete(pk, rows.get(pk))
+                rows = list(self.section.rows().filter(pk__in=set(chunk) - users.keys()))
+                current_recorder().remember(self.section.name, rows)
+                current_recorder().without_dependents.update(rows)
+                for part in self.section.parts([pk for pk in chunk if pk not in users]):
+                    for pk in batch_write(part, self._delete, self._refused, REJECTIONS):
+                        self._done(pk)
                 step()
 
-    def _delete(self, pk: Any, row: Any | None) -> None:
-        try:
-            if row is not None:
-                with transaction.atomic():
-                    self.section.delete(row)
-        except REJECTIONS as error:
-            self._reject(pk, "; ".join(message for _, message in causes_of(error)))
-            return
+    def _delete(self, pks: Sequence[Any]) -> Sequence[Any]:
+        if rows := list(self.section.rows().filter(pk__in=pks)):
+            self.section.delete_all(rows)
+        return pks
+
+    def _refused(self, pk: Any, error: Exception) -> None:
+        self._reject(pk, "; ".join(message for _, message in causes_of(error)))
+
+    def _done(self, pk: Any) -> None:
         data, section = self.pending.pop(pk), self.section
         before = without_secrets(section, data)
         self._outcome.changes.append(Change(section.name, key_of(section, data), "delete", before, None))

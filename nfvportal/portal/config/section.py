@@ -230,6 +230,11 @@ class Section:
         """
         self.services.delete(row, self.actor)
 
+    def delete_all(self, rows: Sequence[Any], *, is_undo: bool = False) -> None:
+        """Delete objects. An error need not tell which is at fault. ``is_undo``: it reverts their creation."""
+        for row in rows:
+            (self.undo_creation if is_undo else self.delete)(row)
+
     def undo_creation(self, row: Any) -> None:
         """Delete an object for a revert. Override it to end first what makes ``delete`` refuse."""
         self.delete(row)
@@ -412,7 +417,7 @@ class Section:
 
 
 class BatchSection(Section):
-    """A section whose service saves many objects at once. A subclass implements ``save_all`` instead of ``save``."""
+    """A section whose service saves many objects at once. A subclass implements ``save_all`` and ``delete_all``."""
 
     def save_all(self, changes: Sequence[tuple[Any | None, Data]]) -> Sequence[Model]:
         """Do what ``save`` does for pairs of its arguments. An error need not tell which is at fault.
@@ -424,6 +429,14 @@ class BatchSection(Section):
     def save(self, row: Any | None, fields: Data) -> Model:
         """Save a batch of one."""
         return self.save_all([(row, fields)])[0]
+
+    def delete(self, row: Any) -> None:
+        """Delete a batch of one."""
+        self.delete_all([row])
+
+    def delete_all(self, rows: Sequence[Any], *, is_undo: bool = False) -> None:
+        """Delete objects together."""
+        raise NotImplementedError
 
     def drop_unique_validators(self, names: Iterable[str]) -> None:
         """Leave the uniqueness of some fields to the service, which needs no query per object for it."""

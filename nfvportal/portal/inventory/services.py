@@ -288,31 +288,36 @@ def _device_remember(device: Device) -> None:
         )
 
 
-@recorded("entity", deletes=True)
 def entity_delete(
     *, entity: Site | Device | Interface | Link, actor: Actor, even_if_active: bool = False
 ) -> None:
-    """Delete an entity. The machine of a device undoes what it was told, as soon as it is connected.
+    """Delete one entity; see ``entities_delete``."""
+    entities_delete(entities=[entity], actor=actor, even_if_active=even_if_active)
+
+
+@recorded(lambda entities, **_: entities, deletes=True)
+def entities_delete(*, entities: Sequence[models.Model], actor: Actor, even_if_active: bool = False) -> None:
+    """Delete entities of one kind. The machine of a device undoes what it was told, as soon as it is connected.
 
     Raises:
-        InvalidInputError: others still need it, or it is at work; names them.
+        InvalidInputError: others still need one, or it is at work; names them. ``batch_write`` finds the entity.
     """
-    kind = type(entity)._meta.model_name
-    subject = str(entity)
-    if users := ", ".join(without_others([entity])[:5]):
-        words = f"{subject} is the only {kind} of {users}, and an empty selection means all"
+    model, subject = type(entities[0]), str(entities[0])
+    if users := ", ".join(without_others(entities)[:5]):
+        words = f"{subject} is the only {model._meta.model_name} of {users}, and an empty selection means all"
         raise InvalidInputError("", f"{words}; select another there first, or delete that entry")
-    if isinstance(entity, Device):
-        if not even_if_active and (why := why_kept(entity)):
-            raise InvalidInputError("roles", why)
-        _device_remember(entity)
-        alarms_clear_where(device_id=entity.pk)
-        device_announce(entity.pk)
-    elif isinstance(entity, Site):
-        alarms_clear_where(site_id=entity.pk)
-    _affected_mark([entity])
+    for entity in entities:
+        if isinstance(entity, Device):
+            if not even_if_active and (why := why_kept(entity)):
+                raise InvalidInputError("roles", why)
+            _device_remember(entity)
+            alarms_clear_where(device_id=entity.pk)
+        elif isinstance(entity, Site):
+            alarms_clear_where(site_id=entity.pk)
+    device_announce(*(entity.pk for entity in entities if isinstance(entity, Device)))
+    _affected_mark(entities)
     try:
-        entity.delete()
+        model._default_manager.filter(pk__in=[entity.pk for entity in entities]).delete()
     except ProtectedError as error:
         users = ", ".join(sorted(str(user) for user in list(error.protected_objects)[:5]))
         raise InvalidInputError(

@@ -9,7 +9,7 @@ from django.test.utils import CaptureQueriesContext
 from django.utils import timezone
 
 from apps.wan.pairs.portal.models import LinkState, SitePair
-from apps.wan.pairs.portal.services import pair_delete
+from apps.wan.pairs.portal.services import pairs_delete
 from apps.wan.tasks import reconcile, record_failover, record_restore
 from nfvportal.portal.alarms.models import Alarm
 from nfvportal.portal.events.models import Event
@@ -122,7 +122,7 @@ def test_pair_that_cannot_be_set_up_says_why_and_takes_its_alarms_along(pair: Si
     _say("up")
     assert _lasting() == {"wan.pair_incomplete": "branch-hq"}
     assert "interface gw-b:wan-dsl: needs an IPv4 address" in Alarm.objects.get(lasts=True).words
-    pair_delete(pair=pair, actor=None)
+    pairs_delete(pairs=[pair], actor=None)
     assert not Alarm.objects.filter(lasts=True).exists()
 
 

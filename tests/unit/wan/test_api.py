@@ -16,7 +16,7 @@ from apps.wan.formats.gateway_spec import parse_gateway_spec
 from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.pairs.portal.maps import map_set
 from apps.wan.pairs.portal.models import MapEpoch, SitePair, VirtualSubnet
-from apps.wan.pairs.portal.services import pair_delete, pair_save
+from apps.wan.pairs.portal.services import pair_save, pairs_delete
 from apps.wan.tasks import ingest_gateway_samples, rollup
 from nfvportal.portal.events.models import Event
 from nfvportal.portal.inventory.models import Device, Link, Site
@@ -294,7 +294,7 @@ def test_a_link_that_left_its_pair_stays_in_the_report_and_goes_on_when_it_is_ba
         assert _get(client, "report/")["links"] == before
         hours = _get(client, f"samples/?link=dsl&since={report['since_s']}&resolution=1h")
         assert len(hours["samples"]) == 1
-    pair_delete(pair=pair, actor="test")
+    pairs_delete(pairs=[pair], actor="test")
     assert _get(client, "report/")["links"] == before
 
 

@@ -8,6 +8,7 @@ import pytest
 from django.db import connection, connections, transaction
 from django.test.utils import CaptureQueriesContext
 
+from apps.wan.lan.portal.models import LanNetwork
 from apps.wan.pairs.portal import branch_import
 from apps.wan.pairs.portal.branch_table import branch_arguments, branch_rows
 from apps.wan.pairs.portal.branches import branches_add
@@ -90,6 +91,22 @@ def from_csv(count):
     ]
 
 
+def pruned(count):
+    """Delete four of each branch's networks."""
+    document = lan_document(range(1, count + 1))
+    config_apply(document, actor="ada")
+    kept = {"version": 1, "wan.networks": document["wan.networks"][::5]}
+    return lambda: config_apply(kept, actor="ada", prune=True, force=True)
+
+
+def deleted(count):
+    """The same by edits, as a revert makes them."""
+    applied(count)()
+    pks = LanNetwork.objects.exclude(name="net0").values_list("pk", flat=True)
+    edits = [Edit("wan.networks", str(pk), None, is_undo=True) for pk in pks]
+    return lambda: edits_apply(edits, SystemActor("ada"))
+
+
 def tried(write, count, look=lambda: None):
     """Return the statements of a write, and what it has left; then roll it back."""
     with transaction.atomic():
@@ -122,7 +139,7 @@ def everything():
     }
 
 
-@pytest.mark.parametrize("write", [imported, applied, changed, edited, from_csv])
+@pytest.mark.parametrize("write", [imported, applied, changed, edited, from_csv, pruned, deleted])
 def test_more_branches_take_no_more_statements(write, monkeypatch):
     monkeypatch.setattr(bulk, "ANALYZE_FROM_ROWS", 10_000)
     few, many = (tried(write, count)[0] for count in (6, 12))

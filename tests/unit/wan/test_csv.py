@@ -3,7 +3,7 @@
 import pytest
 
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import pair_delete
+from apps.wan.pairs.portal.services import pairs_delete
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.tables.csv_exchange import CSV_TABLES, table_import, table_read, table_to_csv
 
@@ -22,7 +22,7 @@ def test_every_table_comes_back_as_it_went_out(pair: SitePair) -> None:
 def test_site_pairs_are_made_from_one_line_each(pair: SitePair) -> None:
     text = table_to_csv("site-pairs")
     assert "index=1;prefix=10.1.1.0/24;is_default=yes index=2;prefix=10.1.2.0/24" in text
-    pair_delete(pair=pair, actor=None)
+    pairs_delete(pairs=[pair], actor=None)
     done = table_import(table="site-pairs", text=text, actor=None, is_dry_run=False)
     assert done.created == 1
     assert table_to_csv("site-pairs") == text

@@ -9,7 +9,7 @@ from apps.wan.direct.portal import services
 from apps.wan.direct.portal.models import Shortcut
 from apps.wan.gateway.portal.revocation import gateway_revoke
 from apps.wan.pairs.portal.models import LinkState, SitePair, TunnelEnd, WanLink
-from apps.wan.pairs.portal.services import pair_delete
+from apps.wan.pairs.portal.services import pairs_delete
 from apps.wan.routing.portal.models import GatewayRouting
 from nfvportal.portal.inventory.desired_states import devices_reconcile
 from nfvportal.portal.inventory.models import Device, DeviceMark, Link
@@ -165,7 +165,7 @@ def test_a_branch_has_a_limited_number(admin, monkeypatch):
     "end",
     [
         lambda: gateway_revoke(device("nice-gw")),
-        lambda: pair_delete(pair=SitePair.objects.get(name="nice"), actor=None),
+        lambda: pairs_delete(pairs=[SitePair.objects.get(name="nice")], actor=None),
     ],
 )
 def test_the_peer_forgets_a_branch_that_is_revoked_or_gone(admin, end):

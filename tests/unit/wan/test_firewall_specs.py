@@ -6,7 +6,7 @@ from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.lan.portal.models import LanSettings
 from apps.wan.lan.portal.services import lan_save
 from apps.wan.pairs.portal.branches import Uplink, branch_add
-from apps.wan.pairs.portal.services import pair_delete
+from apps.wan.pairs.portal.services import pairs_delete
 from apps.wan.routing.portal.models import GatewayRouting
 from apps.wan.routing.portal.services import routing_save
 from nfvportal.common.errors import InvalidInputError
@@ -68,7 +68,7 @@ def test_any_gateway_has_exceptions_of_its_own(hub, admin_client):
 def test_the_firewall_outlives_the_last_site_pair(hub, admin_client, mode, left):
     pair = change(add(hub, "lyon", "10.1.1.0/24"), internet_access=mode, internet_inbound=["tcp:2222"])
     before = firewall(pair.gateway_a)
-    pair_delete(pair=pair, actor="test")
+    pairs_delete(pairs=[pair], actor="test")
     assert firewall(pair.gateway_a) == before | {
         "former_uplinks": ["eth1", "eth2"],
         "former_subnets": ["10.1.1.0/24"],
@@ -115,7 +115,7 @@ def test_branches_are_kept_apart_until_they_are_connected(hub):
     third = add(hub, "metz", "10.3.1.0/24", "2001:db8:3::/64")
     assert rejected() == [["2001:db8:3::/64"], ["10.1.1.0/24", "10.3.1.0/24", "2001:db8:3::/64"]]
     assert marked() == [True, True]
-    pair_delete(pair=third, actor="test")
+    pairs_delete(pairs=[third], actor="test")
     assert (rejected(), marked()) == ([None, ["10.1.1.0/24"]], [True, True])
     add(hub, "lille", "10.4.1.0/24")
     assert marked() == [False, True], "a managed branch rejects all private addresses anyway"

@@ -113,7 +113,7 @@ def test_an_import_marks_each_device_once_and_asks_for_one_computation(
     hubs, django_capture_on_commit_callbacks, monkeypatch
 ):
     asked = []
-    monkeypatch.setattr(desired_states, "_ask", asked.append)
+    monkeypatch.setattr(desired_states, "_ask", lambda ids, **_: asked.append(ids))
     with django_capture_on_commit_callbacks(execute=True):
         add(range(1, 7))
     assert asked == [sorted(Device.objects.values_list("pk", flat=True))]

@@ -9,7 +9,7 @@ from django.test import Client
 from apps.wan.formats.gateway_spec import parse_pair_spec
 from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.pairs.portal.models import FailoverEvent, SitePair, VirtualSubnet, WanLink
-from apps.wan.pairs.portal.services import pair_delete, pair_save
+from apps.wan.pairs.portal.services import pair_save, pairs_delete
 from nfvportal.portal.audit.models import AuditEntry
 from nfvportal.portal.inventory.models import Device, DeviceMark, Link
 from tests.support.demo import failover_make
@@ -245,7 +245,7 @@ def test_change_of_one_branch_marks_its_two_ends_and_their_hosts(hq: Device) -> 
     pair.probe_multiplier = 5
     pair_save(pair=pair, actor=None)
     assert _marked() == {"b3-gw", "b3-host", "hq-gw", "hq-host"}
-    pair_delete(pair=pair, actor=None)
+    pairs_delete(pairs=[pair], actor=None)
     assert _marked() == {"b3-gw", "b3-host", "hq-gw", "hq-host"}
 
 

@@ -9,7 +9,7 @@ from apps.wan.formats.gateway_spec import parse_gateway_spec, parse_settings
 from apps.wan.gateway.portal.specs import gateway_spec
 from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import pair_delete, pair_save
+from apps.wan.pairs.portal.services import pair_save, pairs_delete
 from apps.wan.routing.portal.models import BgpNeighbour
 from apps.wan.tasks import reconcile_state
 from nfvportal.portal.alarms.models import Alarm
@@ -69,7 +69,7 @@ def test_one_setting_connects_branches_and_follows_their_networks(admin):
     report("b1-gw")
     assert marked() == ROUTERS.keys()
     assert LAN not in first_pair("b2-gw").remote_prefixes
-    pair_delete(pair=SitePair.objects.get(name="b1-hq"), actor="ada")
+    pairs_delete(pairs=[SitePair.objects.get(name="b1-hq")], actor="ada")
     assert first_pair("b2-gw").remote_prefixes == ("10.200.0.0/24",)
 
 

@@ -67,7 +67,7 @@ def removal_steps(site: Site) -> Iterator[RemovalStep]:
 
 
 def _pairs_delete(at_site: Q, *, actor: Actor) -> None:
-    pairs_delete(pairs=list(described_pairs().filter(at_site)), actor=actor)
+    pairs_delete(pairs=list(described_pairs().filter(at_site)), actor=actor, remembers_links=False)
 
 
 def _orphaned_rules(site: Site) -> Iterator[Consequence]:

@@ -11,7 +11,7 @@ from apps.wan.forwards.portal.checks import is_dynamic
 from apps.wan.lan.portal import api as lan
 from apps.wan.lan.portal.models import LanNetwork, ZonePolicy
 from apps.wan.lan.portal.renumbering import renumbering_warnings
-from apps.wan.lan.portal.services import lan_delete, lan_rows_save
+from apps.wan.lan.portal.services import lan_rows_delete, lan_rows_save
 from apps.wan.shared.engine.site_prefixes import containing
 from apps.wan.shared.portal import form_rows as rows
 from apps.wan.shared.portal.gateway_section import GatewaySection
@@ -40,9 +40,9 @@ class _LanSection(GatewaySection, BatchSection):
         lan_rows_save(changes=changes, actor=self.actor)
         return [row for row, _ in changes]
 
-    def delete(self, row: Any) -> None:
-        """Delete a row."""
-        lan_delete(row=row, actor=self.actor)
+    def delete_all(self, rows: Sequence[Any], *, is_undo: bool = False) -> None:
+        """Delete rows."""
+        lan_rows_delete(rows=rows, actor=self.actor)
 
 
 class Networks(_LanSection):

@@ -165,24 +165,34 @@ def _batch_save(model: type[LanRow], changes: Sequence[LanChange], actor: Actor)
     _publish(versions, actor)
 
 
-@recorded("row")
-def lan_delete(*, row: LanRow, actor: Actor) -> None:
-    """Delete a row. Reservations and forwards of a deleted network stay, and are inactive.
+@recorded(lambda rows, **_: rows)
+def lan_rows_delete(*, rows: Sequence[LanRow], actor: Actor) -> None:
+    """Delete rows of one table. Reservations and forwards of a deleted network stay, and are inactive.
 
     Raises:
-        InvalidInputError: it is a policy or an address in use, or the only network of a branch.
+        InvalidInputError: one is a policy or an address in use, or the only network of a branch.
     """
-    if isinstance(row, LanNetwork):
+    model = type(rows[0])
+    if model is LanNetwork:
         routing_lock()
-        if row.interface == REMOTE_INTERFACE and RemoteAccess.objects.filter(gateway=row.gateway_id).exists():
-            raise InvalidInputError("", "remote access uses this network; turn that off first")
+    for row in rows:
+        _deletion_check(row)
+    versions = [_Version(row, _edited(row), None) for row in rows]
+    model.objects.filter(pk__in=[row.pk for row in rows]).delete()
+    _publish(versions, actor)
+
+
+def _deletion_check(row: LanRow) -> None:
+    if (
+        isinstance(row, LanNetwork)
+        and row.interface == REMOTE_INTERFACE
+        and RemoteAccess.objects.filter(gateway=row.gateway_id).exists()
+    ):
+        raise InvalidInputError("", "remote access uses this network; turn that off first")
     if isinstance(row, ZonePolicy) and (users := list(row.users.values_list("gateway__name", flat=True)[:5])):
         raise InvalidInputError("", f"zone policy {row} is in use at {', '.join(users)}")
     if isinstance(row, PublicAddress):
         unused_check(row)
-    before = _edited(row)
-    type(row).objects.filter(pk=row.pk).delete()
-    _publish([_Version(row, before, None)], actor)
 
 
 def _denying_gateways(versions: Sequence[_Version], site: SiteRows) -> list[int]:
@@ -261,7 +271,7 @@ def _subnets_update(gateway_ids: set[int], actor: Actor, *, is_deleted: bool) ->
         is_overlap = error.field == "networks.prefix"
         field = ("address6" if ":" in error.limit.partition(" ")[0] else "address") if is_overlap else ""
         raise InvalidInputError(
-            field, error.limit.replace("virtual subnets", "the networks of all sites")
+            field, error.limit.replace("virtual subnets", "the networks of a headquarters and its branches")
         ) from error
 
     pairs = SitePair.objects.filter(gateway_a__in=gateway_ids).select_related(

@@ -20,8 +20,8 @@ from apps.wan.pairs.portal.services import (
     alternatives_of,
     edited_pairs,
     pair_change,
-    pair_delete,
     pair_fields,
+    pairs_delete,
     pairs_save,
 )
 from apps.wan.shared.portal import form_rows as rows
@@ -105,9 +105,9 @@ class SitePairs(BatchSection):
         self.warnings += enabling_warnings(zip(pairs, needed_before, strict=True))
         return pairs
 
-    def delete(self, row: SitePair) -> None:
-        """Delete the pair."""
-        pair_delete(pair=row, actor=self.actor)
+    def delete_all(self, rows: Sequence[SitePair], *, is_undo: bool = False) -> None:
+        """Delete pairs."""
+        pairs_delete(pairs=rows, actor=self.actor)
 
     def schema(self) -> Data:
         """Also allow plain prefixes as virtual subnets."""

@@ -1,32 +1,51 @@
 """Links that leave their site pair, and come back: the reports of earlier months keep them."""
 
-from collections.abc import Iterable, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
 
+from django.db.models import QuerySet
 from django.utils import timezone
 
 from apps.wan.pairs.portal.models import FailoverEvent, FormerLink, WanLink
 
 
-def links_remember(*, rows: Iterable[WanLink]) -> None:
+def links_remember(*, rows: QuerySet[WanLink]) -> None:
     """Keep what reports need of links that are about to be deleted. They do not list spare tunnels."""
     now = timezone.now()
-    for row in (each for each in rows if not each.is_spare):
-        told = FailoverEvent.objects.filter(wan_link=row, is_drill=False).values_list(
-            "last_heard_at", "restored_at"
-        )
-        failures = [(began.timestamp(), (ended or now).timestamp()) for began, ended in told]
-        known = FormerLink.objects.filter(pk=row.pk).first()
-        values = {
-            "name": row.link.name,
-            "pair": row.pair.name,
-            "site": row.pair.gateway_a.site,
-            "headquarters": row.pair.gateway_b.site,
-            "provider": row.link.provider,
-            "capacity_bps": row.link.capacity_bps,
-            "failures": [*(known.failures if known else ()), *failures],
-            "left_at": now,
-        }
-        FormerLink.objects.update_or_create(pk=row.pk, defaults=values)
+    leaving = list(rows.filter(is_spare=False).select_related("link", "pair__gateway_a", "pair__gateway_b"))
+    known = FormerLink.objects.filter(pk__in=[row.pk for row in leaving])
+    failures = defaultdict(list, known.values_list("pk", "failures"))
+    told = FailoverEvent.objects.filter(wan_link__in=leaving, is_drill=False)
+    for pk, began, ended in told.values_list("wan_link", "last_heard_at", "restored_at"):
+        failures[pk].append((began.timestamp(), (ended or now).timestamp()))
+    FormerLink.objects.bulk_create(
+        (
+            FormerLink(
+                pk=row.pk,
+                name=row.link.name,
+                pair=row.pair.name,
+                site_id=row.pair.gateway_a.site_id,
+                headquarters_id=row.pair.gateway_b.site_id,
+                provider=row.link.provider,
+                capacity_bps=row.link.capacity_bps,
+                failures=failures[row.pk],
+                left_at=now,
+            )
+            for row in leaving
+        ),
+        update_conflicts=True,
+        unique_fields=["pk"],
+        update_fields=[
+            "name",
+            "pair",
+            "site",
+            "headquarters",
+            "provider",
+            "capacity_bps",
+            "failures",
+            "left_at",
+        ],
+    )
 
 
 def histories_resume(rows: Sequence[WanLink]) -> None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from django.db import IntegrityError, connection, transaction
+from django.db import IntegrityError, connection
 from django.db.models import Model, Prefetch, Q, QuerySet
 
 from apps.wan.direct.portal.services import shortcuts_end
@@ -307,16 +307,11 @@ def pair_change(pair: SitePair, fields: Mapping[str, Any]) -> PairChange:
     return PairChange(pair, fields.get("links"), subnets, settings)
 
 
-def pair_delete(*, pair: SitePair, actor: Actor) -> None:
-    """Delete a site pair; its gateways keep their uplinks and settings. Reports keep what its links were like."""
-    with transaction.atomic():
-        links_remember(rows=pair.links.all())
-        pairs_delete(pairs=[pair], actor=actor)
-
-
 @recorded(lambda pairs, **_: pairs)
-def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor) -> None:
-    """Delete site pairs together, without keeping their links for reports."""
+def pairs_delete(*, pairs: Sequence[SitePair], actor: Actor, remembers_links: bool = True) -> None:
+    """Delete site pairs; their gateways keep their uplinks and settings. Reports keep what their links were like."""
+    if remembers_links:
+        links_remember(rows=WanLink.objects.filter(pair__in=pairs))
     ends = [end for pair in pairs for end in _ends(pair, -1)]
     for pair in pairs:
         alarms_clear_where(about=f"site_pair:{pair.pk}")

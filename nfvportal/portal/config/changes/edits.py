@@ -166,12 +166,12 @@ class _Run:
         """Lock the objects of a group, and yield their conflicts."""
         pks = [pk for at in positions if (pk := self._pending[at].pk) is not None]
         rows = section.rows_locked(_visible(section, pks))
+        self._recorder.watch(rows.values(), deletes=self._pending[positions[0]].values is None)
         for at in positions:
             edit, row = self._pending[at], rows.get(str(self._pending[at].pk))
             now = snapshot(section, row) if row else {}
             self._names[at] = key_name(key_of(section, now or edit.values or edit.seen))
             if row is not None:
-                self._recorder.watch([row], deletes=edit.values is None)
                 yield from (self._problem(at, *cause) for cause in _conflicts(edit, now))
             elif edit.pk is not None:
                 yield self._problem(at, "", "has been deleted")
@@ -201,13 +201,11 @@ class _Run:
                 return [each for each in problems if each.message not in follow_ups] or problems
 
     def _delete(self, section: Section, positions: Sequence[int]) -> Sequence[int]:
-        for edit in (self._pending[at] for at in positions):
-            if (row := section.rows().filter(pk=edit.pk).first()) is None:
-                continue
-            if not section.is_prunable(row):
+        edits = [self._pending[at] for at in positions]
+        if rows := list(section.rows().filter(pk__in=[edit.pk for edit in edits])):
+            if not all(map(section.is_prunable, rows)):
                 raise InvalidInputError("", section.warnings[-1] if section.warnings else "cannot be deleted")
-            delete = section.undo_creation if edit.is_undo else section.delete
-            delete(row)
+            section.delete_all(rows, is_undo=edits[0].is_undo)
         return positions
 
     def _save(self, section: Section, positions: Sequence[int]) -> Sequence[int]:

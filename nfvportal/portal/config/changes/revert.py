@@ -207,8 +207,10 @@ def revert_run(job: JobHandle) -> dict[str, Any]:
     row = ChangeSet.objects.filter(pk=job.params["change"]).first()
     if row is None or job.user is None:
         raise InvalidInputError("", "the change or the user no longer exists")
+    job.progress(0.0, f"Reverting {row.records.count():,} objects")
     done = row.reversals.first() if job.attempt > 1 else None
     done = done or Revert(row, job.user).apply({}, UNSEEN, waits=True).change_set
+    job.progress(1.0, "Reverted")
     return {"links": [{"label": "Changes", "url": (done or row).get_absolute_url()}]}
 
 
@@ -228,6 +230,10 @@ class RevertForm(ChangeForm):
             is_pem = name.endswith("_key")
             self.fields[name] = SecretField(
                 label=label, strip=False, widget=Textarea({"rows": 3}) if is_pem else None
+            )
+        if revert.is_large:
+            self.intro = (
+                "A job does this large revert. If it finds a later change in the way, it changes nothing."
             )
         if revert.secrets:
             self.intro = "Change records hold no secrets, so enter these again."

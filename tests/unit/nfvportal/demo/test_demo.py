@@ -23,7 +23,7 @@ from apps.cluster.services.readings import IN_LAB, clusters_read
 from apps.mptcp.models import Sensor
 from apps.mptcp.specs import traffic_spec as mptcp_traffic_spec
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import pair_delete
+from apps.wan.pairs.portal.services import pairs_delete
 from nfvportal.lab.traffic.flows import parse_endpoints, parse_flows
 from nfvportal.plugins.registry import registry
 from nfvportal.portal.alarms.models import Alarm
@@ -131,7 +131,7 @@ def test_what_a_user_deleted_or_changed_stays_so_until_it_is_restored(demo: None
 
     for name in (HYBRID, "web-filter"):
         chain_delete(name=name, actor=None)
-    pair_delete(pair=SitePair.objects.get(), actor=None)
+    pairs_delete(pairs=[SitePair.objects.get()], actor=None)
     Link.objects.filter(name__in=("lan-hq", "etcd3-ring3")).delete()
     for rows in (Cluster.objects.all(), Sensor.objects.all(), Device.objects.filter(name="etcd-3")):
         rows.delete()

@@ -24,7 +24,7 @@ from apps.mptcp.services.verdicts import VerdictRefusedError, verdict_create, ve
 from apps.wan.pairs.portal.drafts import Subnet
 from apps.wan.pairs.portal.maps import map_set
 from apps.wan.pairs.portal.models import SitePair
-from apps.wan.pairs.portal.services import pair_delete, pair_save
+from apps.wan.pairs.portal.services import pair_save, pairs_delete
 from nfvportal.common.errors import InvalidInputError
 from nfvportal.portal.inventory.desired import SPECS
 from nfvportal.portal.inventory.desired_states import device_reconcile, devices_reconcile, marked_reconcile
@@ -139,7 +139,7 @@ class Operators:
 
     def pair_delete(self) -> None:
         if SitePair.objects.exists():
-            pair_delete(pair=self.one(SitePair.objects), actor=None)
+            pairs_delete(pairs=[self.one(SitePair.objects)], actor=None)
 
     def map_set(self) -> None:
         if SitePair.objects.exists():
