@@ -5,6 +5,7 @@ A third one gets a file of as many branches, with five networks and 20 zone rule
 """
 
 import statistics
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -18,7 +19,7 @@ from nfvportal.common.inputs.documents import write_document
 from nfvportal.server.bench.rows import BenchOptions, Row
 from tests import CHECKOUT
 from tests.bed.client import Operator
-from tests.bed.portal import WholePortal, whole_portal
+from tests.bed.portal import MANAGE, WholePortal, portal_environment, whole_portal
 from tests.benchmarks.fleet.suite import RELEASE
 from tests.support.waiting import wait_until
 from tests.unit.compatibility.history import release_extract
@@ -29,6 +30,12 @@ IMPORT_GOAL_S = 180.0
 # Ratios of the large size to the small one: of the time per branch, and of the time of a one-row import.
 LINEAR_GOAL, CONSTANT_GOAL = 1.5, 1.5
 PATIENCE_S = 900
+TINY_CHAIN = {
+    "name": "web",
+    "rate_pps": 1000,
+    "nfs": [{"name": each, "type": each} for each in ("monitor", "firewall")],
+}
+CAPTURE = CHECKOUT / "tests/system/package/split-2-subflows.pcap"
 Figures = dict[str, tuple[float, str]]  # name -> value and unit
 
 
@@ -182,28 +189,44 @@ def _import_s(source: Path, count: int) -> float:
         return _timed(partial(admin.branches_import, count))[0]
 
 
+def _command_s(source: Path, environment: dict[str, str], *arguments: object, repetitions: int = 1) -> float:
+    """Time a command, after a run that fills the caches of bytecode and kernels if it is repeated."""
+    command = [*MANAGE, *map(str, arguments)]
+    run = partial(subprocess.run, command, cwd=source, env=environment, stdout=subprocess.DEVNULL, check=True)
+    if repetitions > 1:
+        run()
+    return _timed(run, repetitions)[0]
+
+
 def _apply_s(source: Path, count: int, file: Path) -> float:
     file.write_text(write_document(lan_document(range(1, count + 1))))
     with administrator(source) as admin:
         hubs_add(admin)
-        admin.portal.manage("check")
-        return _timed(partial(admin.portal.manage, "config", "apply", str(file), timeout_s=PATIENCE_S))[0]
+        return _command_s(source, admin.portal.environment, "config", "apply", file)
 
 
 def release_rows(options: BenchOptions) -> list[Row]:
-    """Return our share of the last release's time per branch. That applies only the small file: it would take long."""
+    """Return our share of the last release's times. It applies only the small file, so those times are per branch."""
     small, large = SIZES_QUICK if options.quick else SIZES
     with TemporaryDirectory(prefix="nfvrelease-") as folder:
-        release, file = Path(folder), Path(folder) / "branches.yml"
+        release, file = Path(folder), Path(folder) / "input.yml"
         release_extract(RELEASE, release)
-        took_s = {
-            "table_import": (_import_s(CHECKOUT, large) / large, _import_s(release, large) / large),
-            "lan_apply": (_apply_s(CHECKOUT, large, file) / large, _apply_s(release, small, file) / small),
-        }
-    return [
-        Row(f"{name}_against_release", ours / theirs, "ratio", 0.1, detail={"s_per_branch": [ours, theirs]})
-        for name, (ours, theirs) in took_s.items()
-    ]
+        sources, environment = (CHECKOUT, release), portal_environment(NFV_STATE_DIR=f"{folder}/state")
+        file.write_text(write_document(TINY_CHAIN))
+        rows = [
+            _share(name, 0.5, *(_command_s(each, environment, *command, repetitions=7) for each in sources))
+            for name, command in {
+                "plan": ("chain", "plan", file),
+                "associate": ("associate", CAPTURE),
+            }.items()
+        ]
+        theirs_s = _apply_s(release, small, file) / small
+        rows.append(_share("lan_apply", 0.1, _apply_s(CHECKOUT, large, file) / large, theirs_s))
+        return [*rows, _share("table_import", 0.1, *(_import_s(each, large) for each in sources))]
+
+
+def _share(name: str, goal: float, ours_s: float, theirs_s: float) -> Row:
+    return Row(f"{name}_against_release", ours_s / theirs_s, "ratio", goal, detail={"s": [ours_s, theirs_s]})
 
 
 PARTS = {"sizes": sizes_rows, "release": release_rows}
