@@ -382,7 +382,10 @@ MANIFEST = AppManifest(
             "nfvportal.portal.config.runs:run_job", "Configuration apply", minimum=UserRole.ADMIN
         ),
         "config.rollout": JobKind(
-            "nfvportal.portal.config.changes.rollout:rollout_run", "Staged change", minimum=UserRole.ADMIN
+            "nfvportal.portal.config.changes.rollout:rollout_run",
+            "Staged change",
+            minimum=UserRole.ADMIN,
+            is_rollout=True,
         ),
         "config.revert": JobKind(
             "nfvportal.portal.config.changes.revert:revert_run", "Revert", minimum=UserRole.ADMIN
@@ -394,7 +397,7 @@ MANIFEST = AppManifest(
             "nfvportal.portal.lists.updates:update_run", "Update block list", UserRole.ADMIN, about="list"
         ),
         "inventory.update_agents": JobKind(
-            "nfvportal.portal.fleet.update_job:run", "Agent update", minimum=UserRole.ADMIN
+            "nfvportal.portal.fleet.update_job:run", "Agent update", minimum=UserRole.ADMIN, is_rollout=True
         ),
     },
     retention={

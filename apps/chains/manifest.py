@@ -394,7 +394,7 @@ MANIFEST = AppManifest(
             "apps.chains.services.managed:converge_run", "Update managed chain", about="chain"
         ),
         "chains.rollout": JobKind(
-            "apps.chains.services.rollouts:rollout_run", "Roll out chain", about="chain"
+            "apps.chains.services.rollouts:rollout_run", "Roll out chain", about="chain", is_rollout=True
         ),
         "chains.rule_set": JobKind(
             "apps.chains.services.rule_set_job:rule_set_run",

@@ -254,12 +254,14 @@ class JobKind:
         function: ``(JobHandle) -> JSON object``. It must be safe to run twice: a worker may die at any point.
         minimum: the lowest role that may start or cancel it.
         about: the parameter that names the object it works on.
+        is_rollout: it changes devices stage by stage, so a restore cancels it. Other jobs then continue.
     """
 
     function: str
     title: str
     minimum: UserRole = UserRole.OPERATOR
     about: str = ""
+    is_rollout: bool = False
 
 
 @dataclass(frozen=True, slots=True)

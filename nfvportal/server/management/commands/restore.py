@@ -10,14 +10,14 @@ from django.core.management.base import BaseCommand, CommandError
 from django.db import connection
 
 from nfvportal.portal.inventory.models import Device
+from nfvportal.portal.jobs.kinds import JOB_KINDS
 from nfvportal.server.backups import backup_read
 from nfvportal.server.errors import SuperviseError
 
 # A user may restore to escape a rollout. Its job ends before the next stage; other jobs continue as after a crash.
-ROLLOUTS_CANCEL: Final = """
-    UPDATE public.jobs_job SET cancel_requested_at = now()
-    WHERE finished_at IS NULL AND kind IN ('config.rollout', 'chains.rollout', 'inventory.update_agents');
-"""
+CANCEL: Final = (
+    "UPDATE public.jobs_job SET cancel_requested_at = now() WHERE finished_at IS NULL AND kind = ANY(%s);"
+)
 
 
 class Command(BaseCommand):
@@ -40,10 +40,12 @@ class Command(BaseCommand):
             raise CommandError(
                 f"This portal has {found}, which would be lost. To overwrite them, add --replace."
             )
+        with connection.cursor() as cursor:
+            cancel = cursor.mogrify(CANCEL, [[name for name, kind in JOB_KINDS.items() if kind.is_rollout]])
         connection.close()
         try:
             with options["file"].open("rb") as file:
-                backup_read(file, settings.PATHS, settings.DATABASE_URL, ROLLOUTS_CANCEL)
+                backup_read(file, settings.PATHS, settings.DATABASE_URL, cancel.decode())
         except (SuperviseError, OSError) as error:
             raise CommandError(str(error)) from error
         self.stdout.write(
