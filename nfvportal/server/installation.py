@@ -38,7 +38,8 @@ CERTIFICATE_DAYS = 3650
 BYTECODE_CACHE = f"PYTHONPYCACHEPREFIX={SERVER_STATE_DIR}/pycache"
 # It sends its websockets to the other one for up to 10 s. Whatever it answers longer than that, browsers ask again.
 WEB_STOPS_WITHIN_S = 16
-PREFERRED_WEIGHT = "CPUWeight=1000\n"
+# A weight counts only within a slice, and the instances of a template would get a slice of their own.
+PREFERRED_WEIGHT = "Slice=system.slice\nCPUWeight=1000\n"
 
 
 @dataclass(frozen=True, slots=True)
