@@ -82,6 +82,15 @@ def test_gateway_whose_peer_has_never_joined_or_awaits_its_configuration_raises_
     assert _lasting() == {"wan.site_cut_off": "branch-hq"}
 
 
+def test_incomplete_pair_is_an_alarm_while_its_gateways_await_a_configuration(pair: SitePair) -> None:
+    Interface.objects.filter(device__name="gw-b", name="wan-dsl").update(addresses=[])
+    Device.objects.update(status="online")
+    DeviceMark.objects.create(device_id=pair.gateway_b_id)
+    _say("unknown", direction="rx")
+    LinkState.objects.filter(device__name="gw-b").delete()
+    assert _lasting() == {"wan.pair_incomplete": "branch-hq"}
+
+
 def test_gateway_that_has_just_started_gets_time_to_reach_its_peer(pair: SitePair) -> None:
     Device.objects.update(status="online")
     _agent_connects("gw-a", is_new_boot=True)

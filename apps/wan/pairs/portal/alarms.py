@@ -234,11 +234,13 @@ def causes_of(pair: SitePair, around: Surroundings, checks_settings: bool) -> It
     is_unprobed = all(state is None or state.state == "unknown" for state in states.values())
     reporting = {state.device_id for row in states for state in row.states.all()}
     silent = [one for one in (pair.gateway_a, pair.gateway_b) if one.pk not in reporting]
-    if is_unprobed and any(one.status == "unknown" or one.pk in around.unconfigured for one in silent):
-        return  # a new branch wakes nobody until its gateways have joined and have their configuration
+    if is_unprobed and any(one.status == "unknown" for one in silent):
+        return  # a new branch, whose gateway has not joined yet, wakes nobody
     if checks_settings and (problem := pair_problem(pair)):
         words = f"{problem}. The gateways keep their previous configuration."
         yield Cause("wan.pair_incomplete", key, pair.name, words)
+    if is_unprobed and any(one.pk in around.unconfigured for one in silent):
+        return  # it cannot probe before it has its configuration
     for row, message, provider_since_s in provider_faults(pair):
         state = states[row]
         has_returned = state is not None and state.since.timestamp() > provider_since_s
