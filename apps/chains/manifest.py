@@ -399,6 +399,7 @@ MANIFEST = AppManifest(
         "chains.rule_set": JobKind(
             "apps.chains.services.rule_set_job:rule_set_run",
             "Update rule set",
+            is_rollout=True,
             minimum=UserRole.ADMIN,
             about="rule_set",
         ),
