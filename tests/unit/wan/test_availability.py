@@ -210,3 +210,10 @@ def test_the_page_shows_a_restricted_user_only_their_sites(start, client):
     response = client.get("/wan/report/?link=fiber")
     assert (response.context["site_count"], list(response.context["listing"].page)) == (0, [])
     assert "chosen" not in response.context
+
+
+def test_a_branch_that_was_never_measured_shows_no_zeros(pair, admin_client):
+    sites = str(admin_client.get("/wan/report/").context["sites"].__html__())
+    assert pair.gateway_a.site.name in sites
+    assert ">0<" not in sites
+    assert ">0 s<" not in sites.replace("\xa0", " ")

@@ -64,7 +64,8 @@ def _sites_heard_s(
     downtime: Downtime, measured: Mapping[int, Any], since: datetime, until: datetime
 ) -> dict[int, float]:
     """Return how long each site had a working link. Hours are compared only where no link covers the whole time."""
-    heard_s, patchy, (since_s, until_s) = {}, [], downtime.window
+    since_s, until_s = downtime.window
+    heard_s, patchy = {}, []
     for pk, own in downtime.by_site.items():
         heard_s[pk] = max(float(measured[link.number]["heard_s"] or 0) for link in own)
         existed_s = until_s - max(since_s, min(link.since_s for link in own))

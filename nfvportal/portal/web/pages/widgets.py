@@ -110,7 +110,7 @@ class LongSelect(forms.Select):
 
 
 class CheckBoxes(forms.CheckboxSelectMultiple):
-    """The same for check boxes."""
+    """Check boxes without groups, rendered without a template for each."""
 
     def render(self, name: str, value: Any, attrs: Any = None, renderer: Any = None) -> SafeString:
         """Return a labelled box for each choice."""
